@@ -246,6 +246,7 @@ class DataReport:
     unapplied_keys: tuple[bytes, ...] = ()  # of the next committed puts, which only its WAL has
     unapplied: int | None = 0  # writes in its WAL that its database lacks; None if they are many
     has_v2_keys: bool = False  # only looked for in data without v3 keys
+    removed_ids: tuple[str, ...] = ()  # of the members that its cluster has removed for good
 
     @property
     def never_had_leader(self) -> bool:

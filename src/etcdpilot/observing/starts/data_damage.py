@@ -87,6 +87,7 @@ class DatabaseReading:
     members: tuple[StoredMember, ...] = ()
     is_absent: bool = False  # the file is missing or empty
     is_large: bool = False  # so its keys were not read
+    removed_ids: tuple[str, ...] = ()
     has_auth: bool = False
     has_keyless_writes: bool = False
     is_full: bool = False
@@ -216,6 +217,7 @@ def data_report(
         cluster_id=wal.ids[1],
         members=tuple((as_hex(x.id), x.name, x.peer_urls) for x in database.members),
         stored=stored_members(database, wal, start),
+        removed_ids=database.removed_ids,
         has_auth=database.has_auth,
         has_keyless_writes=database.has_keyless_writes,
         is_full=database.is_full,
@@ -271,6 +273,7 @@ def read_database(files: list[ListedFile], read: ReadPiece, limit: int) -> Datab
             database = BoltPieces(file, read, min(PIECE, (database.meta.size // BLOCK + 1) * BLOCK))
         tables = read_tables(database)
         found.progress, found.members = tables.progress, tables.members
+        found.removed_ids = tuple(map(as_hex, tables.removed_members))
         found.has_auth = tables.auth_enabled
         found.has_keyless_writes = tables.has_keyless_writes
         found.is_full = any(each.kind is AlarmKind.NOSPACE for each in tables.alarms)

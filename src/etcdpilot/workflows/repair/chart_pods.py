@@ -7,7 +7,6 @@ that.
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.pod_faults import (
     PodAdviser,
@@ -18,16 +17,13 @@ from etcdpilot.diagnosing.pod_faults import (
 )
 from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
@@ -70,26 +66,7 @@ async def chart_of(
 def is_unusable(pod: PodAdviser, data: DataReport) -> bool:
     """Tell whether a pod must rejoin: a finding says so, or it fails and its data explains that."""
     is_bad = pod.blames_data or bool(data.damage) or data.has_no_write
-    if not quorum_of(pod.evidence).holds:  # beside a quorum, its start script may still rejoin
-        is_bad = is_bad or any(has_removed(member, data) for member in pod.evidence.members)
     return pod.should_rejoin or (pod.is_suspect and is_bad)
-
-
-def has_removed(member: MemberEvidence, data: DataReport) -> bool:
-    """Tell whether this running member's own list shows that the owner of `data` was removed.
-
-    A pod's log shows that only now and then, between its restarts. The list needs no quorum, but
-    counts only if the member has applied as much of the raft log as `data` has.
-    """
-    if not (isinstance(member.status, Known) and isinstance(member.listed, Known)):
-        return False
-    if not data.member_id:
-        return False
-    status = member.status.value
-    is_same_cluster = as_hex(status.header.cluster_id) == data.cluster_id
-    is_current = 0 < data.logged <= status.raft_applied_index
-    listed_ids = {as_hex(entry.id) for entry in member.listed.value}
-    return is_same_cluster and is_current and data.member_id not in listed_ids
 
 
 class ChartMembers(VolumeMembers):
@@ -189,6 +166,8 @@ class ChartMembers(VolumeMembers):
                 }
                 if self.unusable and self.picture.has_quorum:
                     await self.compare(volumes, self.unusable)
+                elif self.unusable:
+                    self.unusable = [*self.unusable, *await self.find_removed(volumes)]
         members = [self.symptoms_of(adviser) for adviser in advisers]
         for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
             name = f"member {number + 1}"
@@ -199,6 +178,24 @@ class ChartMembers(VolumeMembers):
             mistaken=self.symptoms.mistaken,
             has_errors=bool(self.faults),
         )
+
+    async def find_removed(self, volumes: ChartRepair) -> list[str]:
+        """Name the failing members with sound data that the cluster has removed.
+
+        They must not count for a quorum. Their logs say so only now and then, and without a quorum
+        no login succeeds. So this reads the other volumes: each database lists the removed IDs.
+        """
+        sound = {name: data for name, data in self.reports.items() if name not in self.unusable}
+        if not (sound and volumes.has_claims):
+            return []
+        unread = [name for name in self.rebuild.members if name not in self.reports]
+        reports = {**self.reports, **await volumes.read(unread)}
+        removed: set[tuple[str, str]] = set()
+        for data in reports.values():
+            removed.update((data.cluster_id, member_id) for member_id in data.removed_ids)
+        return [
+            name for name, data in sound.items() if (data.cluster_id, data.member_id) in removed
+        ]
 
     async def compare(self, volumes: ChartRepair, unusable: dict[str, DataReport]) -> None:
         """Compare the unusable volumes with a working member, and add the result to the diagnosis.

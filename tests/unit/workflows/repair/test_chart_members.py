@@ -20,7 +20,7 @@ from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.chart_pods import ChartMembers, is_unusable
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.pods import ChartRepair
-from tests.unit.doctor_evidence import ENTRIES, SILENT, dead, member
+from tests.unit.doctor_evidence import SILENT, dead, member
 from tests.unit.pod_evidence import (
     CRASHED,
     KILLED,
@@ -56,13 +56,6 @@ def outage(report):
     return in_pods(report, failed=tuple(dead(number, SILENT) for number in (1, 2, 3)))
 
 
-def beside_survivor(entries, applied=9000):
-    """Only m1 runs, without a leader. The log of m2 shows nothing."""
-    status = {"leader": 0, "raft_applied_index": applied}
-    survivor = member(1, read=SILENT, status=status, listed=Known(entries))
-    return in_pods(WAITING, failed=(survivor, dead(2, SILENT), dead(3, SILENT)))
-
-
 def second_pod(chart):
     cluster = replace(chart.symptoms, traits=PlatformTraits(starts_itself=True))
     return classify_member(chart.symptoms_of(advisers_of(chart.diagnosis.evidence)[1]), cluster)
@@ -82,14 +75,6 @@ def chart_with(evidence, *findings, unusable=(), has_claims=True):
         "it waits with unread data": (outage(WAITING), UNREAD, False),
         "it waits with damaged data": (outage(WAITING), BROKEN, True),
         "it waits without data": (outage(WAITING), BLANK, True),
-        "a survivor lists it": (beside_survivor(ENTRIES), SOUND, False),
-        "a survivor has removed it": (beside_survivor(ENTRIES[::2]), SOUND, True),
-        "a survivor may not know it yet": (beside_survivor(ENTRIES[::2], 8999), SOUND, False),
-        "another cluster does not list it": (
-            beside_survivor(ENTRIES[::2]),
-            replace(SOUND, cluster_id="c2"),
-            False,
-        ),
         "its log blames the data": (outage(CRASHED), SOUND, True),
         "an unknown crash in an outage": (outage(PANICKED), SOUND, False),
         "an unknown crash beside a quorum": (failing(PANICKED), SOUND, True),
@@ -222,3 +207,25 @@ def test_no_rollout_resumes_that_would_empty_most_pods(
     volumes = Mock(members=range(members), chart=Mock(stateful_set=stateful_set, kubectl=KUBECTL))
     with refused_if(is_refused):
         ChartRepair.require_safe_rollout(volumes)
+
+
+@cases(
+    "survivor, unusable",
+    {
+        "it has removed m2": ({"removed_ids": ("2",)}, ["m3", "m2"]),
+        "it has removed an earlier member": ({"removed_ids": ("7",)}, ["m3"]),
+        "it is of another cluster": ({"removed_ids": ("2",), "cluster_id": "c2"}, ["m3"]),
+    },
+)
+async def test_the_volume_of_a_survivor_shows_who_was_removed(monkeypatch, survivor, unusable):
+    reports = {"m1": replace(SOUND, member_id="1", **survivor), "m2": SOUND, "m3": BLANK}
+    read = AsyncMock(side_effect=lambda names, **_: {name: reports[name] for name in names})
+    volumes = Mock(helping=nullcontext, read=read)
+    volumes.rebuild.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
+    monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
+    leaderless = member(1, read=SILENT, status={"leader": 0})
+    chart = chart_with(in_pods(failed=(leaderless, dead(2, SILENT), dead(3, SILENT))))
+    chart.lock = nullcontext
+    await chart.complete_symptoms(Mock(group=Mock(repair_note="", stateful_set={})), unattended())
+    assert list(chart.unusable) == unusable
+    assert chart.picture.can_have_quorum is ("m2" not in unusable)
