@@ -412,4 +412,4 @@ def command_line(text: str) -> str:
         raise ValueError("must not contain ..")
     if not COMMAND_LINE.fullmatch(text):
         raise ValueError(f"is not a command; {rule}")
-    return text
+    return printable(text)  # only its length can still be wrong
