@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -117,7 +118,8 @@ def test_certificates_are_renewed_without_a_restart(cluster: PodCluster) -> None
         cluster.run("pki", "renew", "--yes")
     assert cluster.uids() == uids
     for old, new in zip(before, cluster.laptop.json_output("member", "list"), strict=True):
-        assert new["certificate_expires"][:4] > old["certificate_expires"][:4]
+        ends = [datetime.fromisoformat(each["certificate_expires"]) for each in (old, new)]
+        assert ends[1] - ends[0] > timedelta(days=364)
 
 
 def test_a_rotation_of_the_cas_continues_after_a_kill_before_a_restart(cluster: PodCluster) -> None:
