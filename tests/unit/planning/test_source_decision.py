@@ -97,3 +97,20 @@ ACCEPTING = Consent(accepts_loss=True)
 )
 def test_a_consent_covers_only_its_own_loss(loss, consent, topic):
     assert open_topic(loss, consent) is topic
+
+
+@cases(
+    "in_peer, is_exact, history",
+    {
+        "the peer is only ahead": (Relation.CONTAINS, True, "ab"),
+        "they cannot be compared": (Relation.UNKNOWN, True, "ab"),
+        "the named one is damaged": (Relation.DIFFERS, False, "ab"),
+        "each has its own writes": (Relation.DIFFERS, True, "a"),
+    },
+)
+def test_a_named_member_gives_way_to_no_peer_with_another_history(in_peer, is_exact, history):
+    named = replace(data("a", 10, samples={"b": in_peer}), is_exact=is_exact)
+    peer = data("b", 20, samples={"a": Relation.DIFFERS})
+    decision = decide(read(named, peer, OTHER), SourceWish("a", ("a", "b"), is_split=True))
+    assert (decision.chosen.name, decision.history) == (history[-1], tuple(history))
+    assert {each.name for each in decision.given_up} == set("abc") - set(history)

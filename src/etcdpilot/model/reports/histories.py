@@ -18,12 +18,24 @@ def is_apart(copy: DataCopy, other: DataCopy) -> bool:
     """Tell whether there is evidence that `other` does not continue the history of `copy`."""
     if other.name in copy.missing_in or not copy.may_share_lineage(other):
         return True
+    if have_stopped_apart(copy, other):
+        return True
     if not (copy.leader and other.leader and copy.members and other.members):
         return False
     if len(copy.members) == len(other.members) == 1:
         starts = {copy.started, other.started} - {None}
         return copy.members != other.members or len(starts) > 1
     return not (lists_leader_of(copy, other) and lists_leader_of(other, copy))
+
+
+def have_stopped_apart(copy: DataCopy, other: DataCopy) -> bool:
+    """Tell whether both have writes that the cluster lacks, and have no voter in common.
+
+    Beside a quorum, stopped members are compared only with that quorum, and not with each other.
+    """
+    if {copy.fate, other.fate} != {Relation.DIFFERS} or other.name in copy.found_in:
+        return False
+    return bool(copy.voter_ids and other.voter_ids) and copy.voter_ids.isdisjoint(other.voter_ids)
 
 
 def lists_leader_of(copy: DataCopy, other: DataCopy) -> bool:

@@ -126,7 +126,7 @@ def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
             return SourceDecision(None, best_source((), read.backups))
         return SourceDecision(rivals=rivals or tuple(read.members))
     assert wish.member is not None
-    history = tuple(dict.fromkeys((wish.member, *wish.side)))
+    history = confirmed_history(wish.member, wish.side, read.members)
     kept = [member for member in read.members if member.name in history]
     member = best_source(kept, ())
     assert member is not None
@@ -135,6 +135,26 @@ def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     others = tuple(member for member in read.members if member.name not in history)
     chosen = best_source(kept, backups_of_history(member, others, read.backups))
     return SourceDecision(member, chosen, history=history, given_up=others)
+
+
+def confirmed_history(
+    name: str, side: Sequence[str], members: Sequence[Survivor]
+) -> tuple[str, ...]:
+    """Return the named member and its side, without those whose data has diverged from its own.
+
+    The side comes from a diagnosis, which compares stopped members only with serving ones. So it
+    can unite two histories, and the longer one would replace the one that the user has named.
+    """
+    named = next(member for member in members if member.name == name)
+    diverged = {member.name for member in members if have_diverged(named, member)}
+    peers = [peer for peer in side if peer not in diverged]
+    return tuple(dict.fromkeys((name, *peers)))
+
+
+def have_diverged(one: Survivor, other: Survivor) -> bool:
+    """Tell whether each has writes that the other lacks, and no damage explains that."""
+    relations = {compare(one.copy, other.copy), compare(other.copy, one.copy)}
+    return one.is_exact and other.is_exact and relations == {Relation.DIFFERS}
 
 
 def rivals_among(members: Sequence[Survivor], logs: Mapping[str, LogEnd]) -> tuple[Survivor, ...]:
