@@ -1,0 +1,63 @@
+"""Each member has gone on alone after --force-new-cluster. One serves, and two are stopped."""
+
+import re
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from lab.support.etcd_versions import usual_etcd
+from lab.support.extent import long_case
+from lab.support.local import changing
+from lab.support.waits import until
+
+pytestmark = pytest.mark.local
+
+
+@contextmanager
+def alone(folder):
+    """Run this member as a cluster of its own, and yield a function that writes a key."""
+    flags = re.findall(r"--(?:name|[a-z-]+-urls)=[^\s']+", (folder / "run").read_text())
+    url = dict(flag.split("=") for flag in flags)["--advertise-client-urls"]
+    command = [f"{usual_etcd()}/etcd", *flags, f"--data-dir={folder}/data", "--force-new-cluster"]
+
+    def put(key):
+        words = [f"{usual_etcd()}/etcdctl", "--endpoints", url, "put", key, "1"]
+        until(lambda: subprocess.run(words, capture_output=True, check=False).returncode == 0, 60)
+
+    with subprocess.Popen(command) as process:
+        try:
+            yield put
+        finally:
+            process.terminate()
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    cluster = changing.Cluster.at(tmp_path)
+    try:
+        cluster.begin_with(3, "--no-tls")
+        cluster.run("down", "--yes")
+        folders = sorted(cluster.state.glob("members/*"))
+        for folder, writes in zip(folders, (5, 2, 1), strict=True):
+            with alone(folder) as put:
+                for _ in range(writes):
+                    put(f"/only/{folder.name}")
+        # Otherwise `up` would refuse to choose between them.
+        for folder in folders[:2]:
+            (folder / "data/member").rename(folder / "hidden")
+        cluster.run("up", code=None)
+        assert list(cluster.members()) == ["etcd-2"]
+        for folder in folders[:2]:
+            (folder / "hidden").rename(folder / "data/member")
+        yield cluster
+    finally:
+        cluster.close()
+
+
+@pytest.mark.parametrize("command", ["recover quorum", long_case("repair")])
+def test_the_named_history_is_kept_although_another_stopped_one_is_longer(cluster, command):
+    ended = cluster.run(*command.split(), "--member", "etcd-1", "--yes")
+    keys = cluster.run("kv", "get", "/only/", "--prefix").out
+    assert re.findall(r"/only/(\S+)", keys) == ["etcd-1"], ended.out
+    assert set(re.findall(r"etcdpilot restore (etcd-\d):", ended.out)) == {"etcd-0", "etcd-2"}
