@@ -35,6 +35,9 @@ GIVE_UP_SECONDS = 60.0  # then a write counts as given up, but not as lost
 # backoffWaitBetween).
 BETWEEN = 0.025
 QUIET = 0.05  # seconds between two attempts if no endpoint accepts one
+# Only the oldest failed writes are repeated at a time. If all were, a pause of a few seconds would
+# give this process so much work that each attempt times out, also after the cluster is back.
+MOST_REPEATING = 16
 PAUSE = 0.5  # longer gaps between two acknowledgements are reported with their times
 
 
@@ -90,6 +93,7 @@ class Load:
         self.record, self.stopping, self.client_changed = Record(), asyncio.Event(), asyncio.Event()
         self.prefix = f"{PREFIX}{time.time_ns()}/"  # separate from the keys of earlier runs
         self.position = 0
+        self.repeating = asyncio.Semaphore(MOST_REPEATING)
         self.old_clients: list[CoreClient] = []  # they may still have calls in progress
 
     async def run(self) -> dict[str, Any]:
@@ -119,22 +123,30 @@ class Load:
     async def write(self, key: str) -> int:
         """Write a key, at one endpoint after the other, until it is acknowledged. Returns its
         revision, or 1 if the write was given up."""
-        began = time.monotonic()
-        while time.monotonic() - began < GIVE_UP_SECONDS:
-            endpoint = self.client.endpoints[self.position % len(self.client.endpoints)]
-            position = self.position
-            try:
-                done = await self.client.at(endpoint).kv.put(key, key, timeout=self.attempt)
-            except EtcdpilotError as error:
-                self.note_failure(key, error)
-                # The first failure at an endpoint lets all writes use the next one.
-                self.position = position + 1 if self.position == position else self.position
-                await asyncio.sleep(QUIET if self.record.repeats.get(key, 0) > 3 else BETWEEN)
-                continue
-            self.record.acknowledged[key] = time.monotonic()
-            return done.header.revision
+        deadline = time.monotonic() + GIVE_UP_SECONDS
+        if revision := await self.try_to_write(key):
+            return revision
+        async with self.repeating:
+            while time.monotonic() < deadline:
+                if revision := await self.try_to_write(key):
+                    return revision
         self.record.given_up.append(key)
         return 1
+
+    async def try_to_write(self, key: str) -> int | None:
+        """Make one attempt, and return the revision. After a failure, pause and return None."""
+        position = self.position
+        endpoint = self.client.endpoints[position % len(self.client.endpoints)]
+        try:
+            done = await self.client.at(endpoint).kv.put(key, key, timeout=self.attempt)
+        except EtcdpilotError as error:
+            self.note_failure(key, error)
+            # The first failure at an endpoint lets all writes use the next one.
+            self.position = position + 1 if self.position == position else self.position
+            await asyncio.sleep(QUIET if self.record.repeats[key] > 3 else BETWEEN)
+            return None
+        self.record.acknowledged[key] = time.monotonic()
+        return done.header.revision
 
     def note_failure(self, key: str, error: EtcdpilotError) -> None:
         self.record.repeats[key] = self.record.repeats.get(key, 0) + 1
