@@ -69,7 +69,9 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
     assert "rebuilt without etcd-2 and etcd-3" in site.repair(*LOST, code=1)
     assert site.etcdctl("put new x")
     for host in gone:
-        host.power_on()
+        host.start_booting()  # alone, its etcd would hold up the boot until it has a quorum
+    for host in gone:
+        host.wait_until_up()
     site.start(*gone)
     until(lambda: site.etcdctl("put late x" if has_late_write else "get a", at=gone[0]), 90)
 

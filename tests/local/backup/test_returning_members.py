@@ -154,7 +154,9 @@ def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -
     shutil.rmtree(cluster.state / "members" / "etcd-0" / "data")
     refused = cluster.run("apply", "--yes", code=3)
     assert f"kill {cluster.members()['etcd-1']}" in refused.out + refused.err
-    assert "have only data from before" in cluster.run("recover", "quorum", "--yes", code=3).err
+    refusal = cluster.run("recover", "quorum", "--yes", code=3).err
+    assert "restore etcd-0:" in refusal, "the copy that the first recovery has kept"
+    assert re.search(r"data from before a restore.*\n.*recover quorum --member etcd-1", refusal)
 
 
 @in_the_long_form

@@ -183,7 +183,8 @@ def no_data_refusal(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
         commands = (
             command_with_lost(inputs, verb, lost).option("--member", name) for name in earlier
         )
-        restore = Remedy(restore, "Or keep that data, as after a wrong restore:", *commands)
+        keeping = f"Or go back to the members' data {BEFORE}, if that was a mistake:"
+        restore = Remedy(restore, keeping, *commands)
     has_host = not inputs.wanted.names <= gone.keys()
     return Refusal(
         what,
