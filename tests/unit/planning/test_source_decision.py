@@ -114,3 +114,14 @@ def test_a_named_member_gives_way_to_no_peer_with_another_history(in_peer, is_ex
     decision = decide(read(named, peer, OTHER), SourceWish("a", ("a", "b"), is_split=True))
     assert (decision.chosen.name, decision.history) == (history[-1], tuple(history))
     assert {each.name for each in decision.given_up} == set("abc") - set(history)
+
+
+def test_naming_a_common_ancestor_chooses_neither_of_the_histories_that_continue_it():
+    ancestor = data("a", 10, samples=dict.fromkeys("bc", Relation.CONTAINS))
+    longer = data("b", 20, samples=dict.fromkeys("ac", Relation.DIFFERS))
+    shorter = data("c", 15, samples=dict.fromkeys("ab", Relation.DIFFERS))
+    candidates = read(ancestor, longer, shorter)
+    for name, history in {"a": "a", "b": "ab", "c": "ac"}.items():
+        decision = decide(candidates, SourceWish(name, tuple("abc"), is_split=True))
+        assert decision.chosen.name == name
+        assert {each.name for each in decision.given_up} == set("abc") - set(history)

@@ -118,6 +118,11 @@ def compare(kept: DataCopy, other: DataCopy) -> Relation:
     return Relation.DIFFERS if kept.name in other.lack_its_puts else Relation.UNKNOWN
 
 
+def differ_both_ways(one: DataCopy, other: DataCopy) -> bool:
+    """Tell whether each has writes that the other lacks, so that neither is merely behind."""
+    return {compare(one, other), compare(other, one)} == {Relation.DIFFERS}
+
+
 def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:
     """Tell whether a judged copy may be renamed without a question, while these members serve.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, differ_both_ways
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.returned import BEFORE
@@ -29,12 +29,14 @@ def is_apart(copy: DataCopy, other: DataCopy) -> bool:
 
 
 def have_stopped_apart(copy: DataCopy, other: DataCopy) -> bool:
-    """Tell whether both have writes that the cluster lacks, and have no voter in common.
+    """Tell whether both have writes that the cluster lacks, and got them separately.
 
-    Beside a quorum, stopped members are compared only with that quorum, and not with each other.
+    Their logs show that, or member lists that have no voter in common.
     """
     if {copy.fate, other.fate} != {Relation.DIFFERS} or other.name in copy.found_in:
         return False
+    if differ_both_ways(copy, other):
+        return True
     return bool(copy.voter_ids and other.voter_ids) and copy.voter_ids.isdisjoint(other.voter_ids)
 
 

@@ -5,10 +5,11 @@ Every recovery and rebuild asks `decide`, on every platform. They differ only in
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, replace
+from itertools import combinations
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.clearance import PlannedLoss
-from etcdpilot.model.reports.copies import DataCopy, compare
+from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
 from etcdpilot.model.reports.survivors import Survivor, losses
@@ -140,21 +141,25 @@ def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
 def confirmed_history(
     name: str, side: Sequence[str], members: Sequence[Survivor]
 ) -> tuple[str, ...]:
-    """Return the named member and its side, without those whose data has diverged from its own.
+    """Return the named member and its side, without those that have another history.
 
-    The side comes from a diagnosis, which compares stopped members only with serving ones. So it
-    can unite two histories, and the longer one would replace the one that the user has named.
+    The side comes from a diagnosis, which reads only samples. So it can unite two histories, and
+    the longer one would win. If two peers continue the named member in different ways, neither is
+    kept: the user has not chosen between them.
     """
     named = next(member for member in members if member.name == name)
     diverged = {member.name for member in members if have_diverged(named, member)}
+    compatible = [member for member in members if member.name in set(side) - diverged]
+    for one, other in combinations(compatible, 2):
+        if have_diverged(one, other):
+            diverged |= {one.name, other.name}
     peers = [peer for peer in side if peer not in diverged]
     return tuple(dict.fromkeys((name, *peers)))
 
 
 def have_diverged(one: Survivor, other: Survivor) -> bool:
     """Tell whether each has writes that the other lacks, and no damage explains that."""
-    relations = {compare(one.copy, other.copy), compare(other.copy, one.copy)}
-    return one.is_exact and other.is_exact and relations == {Relation.DIFFERS}
+    return one.is_exact and other.is_exact and differ_both_ways(one.copy, other.copy)
 
 
 def rivals_among(members: Sequence[Survivor], logs: Mapping[str, LogEnd]) -> tuple[Survivor, ...]:

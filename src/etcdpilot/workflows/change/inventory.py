@@ -213,8 +213,8 @@ class Inventory:
     ) -> list[DataCopy]:
         """Add to the copies the raft log entries that are needed to compare them.
 
-        The last committed entries of each silent copy are looked up in the logs of those that could
-        overwrite it. Members that follow one leader have one log, so one of them is read.
+        The last committed entries of each silent copy are looked up in the logs of all others.
+        Members that follow one leader have one log, so one of them is read.
         """
         from etcdpilot.observing.keys.separate_histories import log_served_by
 
@@ -230,9 +230,14 @@ class Inventory:
                 served = replace(copy, log=await log_served_by(serving[copy.name]))
                 with_marks = await self.with_entries(served, silent)
                 logs[copy.cluster_id, copy.leader] = with_marks.log
-        copies = [
-            replace(copy, log=logs.get((copy.cluster_id, copy.leader), copy.log)) for copy in copies
-        ]
+
+        async def with_log(copy: DataCopy) -> DataCopy:
+            """Give a copy its leader's log, or the entries that compare it with silent ones."""
+            if copy in silent:
+                return await self.with_entries(copy, silent)
+            return replace(copy, log=logs.get((copy.cluster_id, copy.leader), copy.log))
+
+        copies = await asyncio.gather(*map(with_log, copies))
         if not any(different_data(self.evidence)):
             return copies
         return await asyncio.gather(*map(self.with_origin, copies))
