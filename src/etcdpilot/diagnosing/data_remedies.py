@@ -49,7 +49,7 @@ def data_remedy(
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
     if evidence.managed:
-        return Remedy(first, f"Keep the data of {member.name}.", USE_REPAIR)
+        return Remedy(first, f"Do not delete the data of {member.name}.", USE_REPAIR)
     if fault is StartFault.REMOVED:
         return Remedy(
             "Do not start it with this data. Ask the remaining members how it can rejoin:",

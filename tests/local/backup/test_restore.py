@@ -42,7 +42,7 @@ def test_a_restored_cluster_holds_what_the_snapshot_holds_under_a_new_identity(
     cluster.run_with_client(fill)
     snapshot = saved(cluster)
     before = cluster.run("status", "-o", "json").document["cluster"]
-    cluster.run_with_client(lambda client: client.kv.delete("/bulk/", prefix=True))
+    cluster.run_with_client(lambda client: client.kv.delete("/bulk/", prefix=True, timeout=120))
     cluster.remember_data()
     said = cluster.run_slow_command("restore", "s.db", "--yes")
     require_healthy(cluster)

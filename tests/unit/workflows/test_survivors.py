@@ -23,17 +23,19 @@ def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
     assert list(found.damage) == ["b"]
 
 
-def with_changes(path, changes, users=1, **evidence):
-    """A small letter puts a key, and a capital one deletes it."""
+def with_changes(path, changes, users=1, compacted=0, **evidence):
+    """A small letter puts a key, and a capital one deletes it. A dot is a compacted change."""
     records = (
         (
             record_name(at, 0, is_deletion=letter.isupper()),
             record_value(KeyValue(letter.lower().encode(), b"", at, at, int(letter.islower()), 0)),
         )
         for at, letter in enumerate(changes, 2)
+        if letter != "."
     )
     auth = [(b"authRevision", users.to_bytes(8))]
-    write_snapshot(path, {b"key": records, b"meta": [], b"auth": auth})
+    meta = [(b"finishedCompactRev", record_name(compacted, 0))] if compacted else []
+    write_snapshot(path, {b"key": records, b"meta": meta, b"auth": auth})
     revision = len(changes) + 1
     source = RestoreSource(str(path), path.name, 0, "", revision, None)
     copy = DataCopy(path.name, "c1", revision=revision, **evidence)
@@ -55,3 +57,18 @@ def with_changes(path, changes, users=1, **evidence):
 def test_deletes_and_users_count_like_puts(tmp_path, changes, users, relation):
     backup = with_changes(tmp_path / "backup", "abAcd", kind=CopyKind.BACKUP)
     assert compare_writes(backup, with_changes(tmp_path / "member", changes, users)) is relation
+
+
+@pytest.mark.parametrize(
+    ("longer", "relation"),
+    [
+        ("ax.....z", Relation.DIFFERS),
+        ("abcdex.z", Relation.DIFFERS),
+        ("ab.....z", Relation.UNKNOWN),
+        (".......z", Relation.UNKNOWN),
+        (".....f.z", Relation.CONTAINS),
+    ],
+)
+def test_what_a_compaction_has_left_can_show_another_history(tmp_path, longer, relation):
+    kept = with_changes(tmp_path / "longer", longer, compacted=9)
+    assert compare_writes(kept, with_changes(tmp_path / "shorter", "abcdef")) is relation

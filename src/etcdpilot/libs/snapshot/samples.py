@@ -91,6 +91,24 @@ def has_other_change(database: BoltFile, other: BoltFile) -> bool:
     return not theirs <= set(records(database, last - 1, last))
 
 
+def has_other_past(database: BoltFile, older: BoltFile) -> bool:
+    """Tell whether both have changed different keys at one revision.
+
+    A compaction leaves the last write of each key. So the newest record from the time of `older`
+    can show separate histories also if the last revision of `older` is compacted.
+    """
+    last, compacted = newest_record(older), read_revisions(older).compacted
+    upto, width = last, 1
+    while upto > max(compacted, 0):
+        after = max(compacted, upto - width)
+        for name, value in deque(records(database, after, upto), 1):
+            revision, key = revision_of(name)[0], key_of(value)
+            their_keys = {key_of(each) for _, each in records(older, revision - 1, revision)}
+            return bool(key and any(their_keys)) and key not in their_keys
+        upto, width = after, 2 * width
+    return False
+
+
 def have_diverged(pairs: Sequence[tuple[KeyValue, KeyValue | None]]) -> bool:
     """Judge writes by what another copy has for them. A single other value may be damage."""
     if any(theirs is None or theirs.mod_revision != own.mod_revision for own, theirs in pairs):

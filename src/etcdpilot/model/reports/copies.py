@@ -123,6 +123,16 @@ def differ_both_ways(one: DataCopy, other: DataCopy) -> bool:
     return {compare(one, other), compare(other, one)} == {Relation.DIFFERS}
 
 
+def may_have_forked(one: DataCopy, other: DataCopy) -> bool:
+    """Tell whether both logs were read, and nothing shows that either has the other's writes.
+
+    A WAL that begins after the end of the other one hides a fork, and so does a compaction.
+    """
+    relations = {compare(one, other), compare(other, one)}
+    were_read = bool(one.log.anchors and other.log.anchors)
+    return were_read and Relation.CONTAINS not in relations
+
+
 def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:
     """Tell whether a judged copy may be renamed without a question, while these members serve.
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from etcdpilot.model.reports.copies import DataCopy, compare, may_set_aside
+from etcdpilot.model.reports.copies import DataCopy, compare, may_have_forked, may_set_aside
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.restore_record import GivenUpCopy
 
@@ -50,7 +50,7 @@ def continues(best: DataCopy, other: DataCopy) -> bool:
     if best.leader and other.leader:
         is_one_group = (best.cluster_id, best.leader) == (other.cluster_id, other.leader)
         return is_one_group and best.name not in other.missing_in
-    return compare(best, other) is not Relation.DIFFERS
+    return compare(best, other) is not Relation.DIFFERS and not may_have_forked(best, other)
 
 
 def rank_of(copy: DataCopy) -> tuple[int, ...]:

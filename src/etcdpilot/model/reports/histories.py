@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, differ_both_ways
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, may_have_forked
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.returned import BEFORE
@@ -18,8 +18,6 @@ def is_apart(copy: DataCopy, other: DataCopy) -> bool:
     """Tell whether there is evidence that `other` does not continue the history of `copy`."""
     if other.name in copy.missing_in or not copy.may_share_lineage(other):
         return True
-    if have_stopped_apart(copy, other):
-        return True
     if not (copy.leader and other.leader and copy.members and other.members):
         return False
     if len(copy.members) == len(other.members) == 1:
@@ -29,13 +27,14 @@ def is_apart(copy: DataCopy, other: DataCopy) -> bool:
 
 
 def have_stopped_apart(copy: DataCopy, other: DataCopy) -> bool:
-    """Tell whether both have writes that the cluster lacks, and got them separately.
+    """Tell whether both have writes that the cluster lacks, and may have got them separately.
 
-    Their logs show that, or member lists that have no voter in common.
+    A person must choose anyway, so logs that cannot be compared count as separate. So do member
+    lists that have no voter in common.
     """
     if {copy.fate, other.fate} != {Relation.DIFFERS} or other.name in copy.found_in:
         return False
-    if differ_both_ways(copy, other):
+    if may_have_forked(copy, other):
         return True
     return bool(copy.voter_ids and other.voter_ids) and copy.voter_ids.isdisjoint(other.voter_ids)
 
@@ -60,13 +59,21 @@ def histories_of(copies: Sequence[DataCopy]) -> list[History]:
     groups: list[list[DataCopy]] = []
     for copy in sorted(copies, key=rank):
         fitting = (each for each in groups if not is_apart(copy, each[0]))
+        fitting = (each for each in fitting if not have_stopped_apart(copy, each[0]))
         group = min(fitting, key=lambda each: each[0].name not in copy.found_in, default=None)
         if group is None:
             groups.append([copy])
         else:
             group.append(copy)
     histories = [tuple(each) for each in groups]
+    histories.sort(key=is_older_state)
     return sorted(histories, key=lambda each: not has_all_writes(each, histories))
+
+
+def is_older_state(history: History) -> bool:
+    """Tell whether it does not serve, and members of other histories have all its writes."""
+    names = {copy.name for copy in history}
+    return all(copy.found_in - names and not copy.leader for copy in history)
 
 
 def has_all_writes(history: History, histories: Sequence[History]) -> bool:

@@ -9,7 +9,7 @@ from itertools import combinations
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.clearance import PlannedLoss
-from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways
+from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways, may_have_forked
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
 from etcdpilot.model.reports.survivors import Survivor, losses
@@ -149,12 +149,19 @@ def confirmed_history(
     """
     named = next(member for member in members if member.name == name)
     diverged = {member.name for member in members if have_diverged(named, member)}
+    diverged |= {member.name for member in members if would_displace(member, named)}
     compatible = [member for member in members if member.name in set(side) - diverged]
     for one, other in combinations(compatible, 2):
         if have_diverged(one, other):
             diverged |= {one.name, other.name}
     peers = [peer for peer in side if peer not in diverged]
     return tuple(dict.fromkeys((name, *peers)))
+
+
+def would_displace(peer: Survivor, named: Survivor) -> bool:
+    """Tell whether a peer has got further, but is not known to have the named member's writes."""
+    is_further = peer.source.revision > named.source.revision
+    return is_further and named.is_exact and may_have_forked(peer.copy, named.copy)
 
 
 def have_diverged(one: Survivor, other: Survivor) -> bool:

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare, may_have_forked
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.survivors import Survivor
@@ -37,6 +37,8 @@ def has_own_writes(member: Survivor, decision: SourceDecision) -> bool:
     relation = compare(chosen.copy, member.copy)
     if member in decision.given_up:  # one that runs may accept writes until its stop
         return member.running or relation is not Relation.CONTAINS
+    if decision.history and may_have_forked(chosen.copy, member.copy):
+        return True
     is_further = member.source.revision > source.revision
     was_never_replaced = LogEnd(member.term, member.index).goes_beyond(chosen)
     has_lost_one = relation is Relation.DIFFERS and bool(decision.lost)

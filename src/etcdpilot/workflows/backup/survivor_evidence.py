@@ -11,6 +11,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.samples import (
     counterparts_in,
     has_last_change,
+    has_other_past,
     have_diverged,
 )
 from etcdpilot.libs.snapshot.tables import read_tables
@@ -69,6 +70,8 @@ def compare_writes(kept: Survivor, other: Survivor) -> Relation:
         is_found = bool(pairs) and pairs[0][1] == other.writes[0]
         if other.is_exact and other.is_committed:
             has_last = has_last_change(kept_database, other_database)
+            if has_last is None and has_other_past(kept_database, other_database):
+                return Relation.DIFFERS
             is_found = has_last is True
         kept_auth = max(1, read_tables(kept_database).auth_revision)
         other_auth = max(1, read_tables(other_database).auth_revision)

@@ -218,6 +218,8 @@ def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: Repai
         names = platform.picture.names(lambda member: not member.works)
     elif cure not in (Cure.REMOVE, Cure.REJOIN):
         return
+    elif repair.consent.keeps:  # a later move would do it, when the other history is gone already
+        names += platform.picture.names(lambda member: member.must_rejoin)
     for copy in platform.diagnosis.evidence.copies:
         if copy.name in names and ("--member", copy.name) in run.options and not copy.has_no_write:
             folder = copy.place.data if copy.place else "DIR"
