@@ -5,7 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.observing.keys.separate_histories import PAGE_BYTES, PAGE_KEYS, oldest_differences
+from etcdpilot.observing.keys.separate_histories import (
+    PAGE_BYTES,
+    PAGE_KEYS,
+    agree_on_keys,
+    oldest_differences,
+)
 
 
 class Member:
@@ -48,3 +53,15 @@ async def test_a_missing_key_is_found_beyond_the_first_page():
     one, other = Member(2000, 1 << 20), Member(2000, 1 << 20, without={1900})
     assert [each.key for each in await oldest_differences(one, other, 2001)] == [b"/001900"]
     assert max(one.loaded + other.loaded) <= PAGE_BYTES
+
+
+async def test_equal_members_are_read_once_each_and_not_for_each_pair():
+    members = [Member(100, 1) for _ in range(5)]
+    assert await agree_on_keys(members, 101)
+    assert [member.loaded for member in members] == [[100]] * 5
+
+
+@pytest.mark.parametrize("without", [{4}, {3, 1900}], ids=["first page", "number of keys"])
+async def test_one_member_with_other_keys_ends_the_agreement(without):
+    members = [Member(2000, 1 << 20, each) for each in ({3}, {3}, without)]
+    assert not await agree_on_keys(members, 2001)

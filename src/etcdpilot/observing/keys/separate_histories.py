@@ -26,16 +26,23 @@ FIRST_KEY = TO_THE_END = b"\0"
 
 
 async def with_samples(
-    copy: DataCopy, data: DataReport | None, serving: Mapping[str, CoreClient]
+    copy: DataCopy,
+    data: DataReport | None,
+    serving: Mapping[str, CoreClient],
+    *,
+    agree: bool = False,
 ) -> DataCopy:
     """Look for its newest keys in the `serving` members. They are asked after `data` was read, so
-    in one history none of them can be behind it."""
+    in one history none of them can be behind it.
+
+    If it serves too, its older keys are compared as well, unless all are known to `agree` on them.
+    """
     if data is None or not data.revision or copy.kind is not CopyKind.MEMBER:
         return copy
     others = [name for name in serving if name != copy.name]
     answers = await asyncio.gather(*(search_writes(serving[name], data) for name in others))
     samples = dict(zip(others, answers, strict=True))
-    for name in others if copy.name in serving else ():
+    for name in others if copy.name in serving and not agree else ():
         if samples[name] is not Relation.DIFFERS and await has_forked(
             serving[copy.name], serving[name], data.revision
         ):
@@ -110,6 +117,24 @@ async def never_had(member: CoreClient, data: DataReport) -> bool:
     return False
 
 
+async def agree_on_keys(members: Sequence[CoreClient], revision: int) -> bool:
+    """Tell whether all have the same first page and the same number of keys at this revision.
+
+    Then `has_forked` would find nothing. This reads each member once, and not twice for each pair.
+    """
+    if len(members) < 2:
+        return True
+    answers = set()
+    try:
+        limit = min([await keys_of_a_page(member) for member in members])
+        for member in members:
+            page = await page_of_keys(member, FIRST_KEY, limit, revision)
+            answers.add((page.count, *((each.key, each.mod_revision) for each in page.kvs)))
+    except ClusterFailed:  # such as of a member that has not reached this revision
+        return False
+    return len(answers) == 1
+
+
 async def has_forked(member: CoreClient, other: CoreClient, revision: int) -> bool:
     """Tell whether `other` lacks older writes of `member`. Members that were restored from
     different snapshots share one log, so their newest writes are equal."""
@@ -131,23 +156,12 @@ async def oldest_differences(
 
     A large database is read to its end only if the first page or the number of keys differs.
     """
-
-    async def page(client: CoreClient, start: bytes) -> RangeResult:
-        return await client.kv.range(
-            start,
-            range_end=TO_THE_END,
-            limit=limit,
-            revision=revision,
-            keys_only=True,
-            timeout=DECIDING_SECONDS,
-        )
-
     limit = await keys_of_a_page(member)
     oldest: list[KeyValue] = []
     start = FIRST_KEY
     while True:
-        own = await page(member, start)
-        theirs = await page(other, start)
+        own = await page_of_keys(member, start, limit, revision)
+        theirs = await page_of_keys(other, start, limit, revision)
         shared = {(each.key, each.mod_revision) for each in theirs.kvs}
         last = min((each.kvs[-1].key for each in (own, theirs) if each.more), default=None)
         in_both_pages = (each for each in own.kvs if last is None or each.key <= last)
@@ -156,6 +170,18 @@ async def oldest_differences(
         if last is None or (not oldest and own.count == theirs.count):
             return oldest
         start = last + b"\0"
+
+
+async def page_of_keys(member: CoreClient, start: bytes, limit: int, revision: int) -> RangeResult:
+    """Read the keys from `start` on as they were at this revision, without their values."""
+    return await member.kv.range(
+        start,
+        range_end=TO_THE_END,
+        limit=limit,
+        revision=revision,
+        keys_only=True,
+        timeout=DECIDING_SECONDS,
+    )
 
 
 async def keys_of_a_page(member: CoreClient) -> int:

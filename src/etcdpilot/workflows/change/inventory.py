@@ -114,7 +114,11 @@ class Inventory:
         Clients may write meanwhile. So the copies that cannot change are read first: in the other
         order, a member could seem to have a write that the quorum lacks.
         """
-        from etcdpilot.observing.keys.separate_histories import data_served_by, with_samples
+        from etcdpilot.observing.keys.separate_histories import (
+            agree_on_keys,
+            data_served_by,
+            with_samples,
+        )
 
         # 1. Read the files of stopped members, then those of members that run without a quorum.
         silent = [replace(each, runs=self.may_run(each)) for each in silent]
@@ -135,7 +139,9 @@ class Inventory:
         listed += (each for each in only_on_disk if each.is_related or not serving)
 
         # 4. Search the other copies for the newest keys and log entries of each.
-        searches = [with_samples(entry.copy, entry.data, serving) for entry in listed]
+        newest = max((entry.copy.revision or 0 for entry in listed if entry.copy.leader), default=0)
+        agree = await agree_on_keys(list(serving.values()), newest)
+        searches = [with_samples(entry.copy, entry.data, serving, agree=agree) for entry in listed]
         copies = await asyncio.gather(*searches)
         return judged(await self.with_logs(copies, serving))
 
