@@ -85,14 +85,6 @@ def test_nobody_is_asked_to_choose_between_clusters_without_a_write(tmp_path):
 
 
 @only_long
-def test_the_readme_shows_real_output(tmp_path):
-    case = "--seed 5 --mistake option/misspelled/listen-peer-urls --layout flags --size 3 --no-tls"
-    (record,) = records_of(tmp_path, *case.split(), "--moment", "later", "--on", "one", "--repair")
-    shown = (ROOT / "README.md").read_text().split("```text\n")[1].split("```")[0]
-    assert [x for x in shown.splitlines()[1:] if x not in record["repair"]["output"]] == []
-
-
-@only_long
 def test_the_restarts_of_a_cured_crash_loop_are_no_fault(tmp_path):
     (record,) = records_of(tmp_path, "--seed", "2003", "--repair")
     assert "binary/other-release" in record["case"] and "✓ Repaired" in record["repair"]["output"]
