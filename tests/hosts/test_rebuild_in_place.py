@@ -118,6 +118,23 @@ def test_a_killed_rebuild_is_finished_also_after_a_reboot(site, moment):
     site.assert_whole(adopted=False)
 
 
+def test_a_killed_rebuild_is_not_finished_against_another_choice(site):
+    site.restart_after(f"cp -a {USUAL.data}/member /root/early")
+    until(lambda: site.etcdctl("put first x"), 60)
+    site.stop(*site.hosts)
+    for host in site.hosts[1:]:
+        host.run(f"rm -r {USUAL.data}/member; mv /root/early {USUAL.data}/member")
+    site.start(*site.hosts[1:])
+    until(lambda: site.etcdctl("put second x", at=site.hosts[1]), 60)
+    choice = ("--member", "etcd-1", "--rebuild")
+    killed = site.run_and_kill("after:8", "repair", "--yes", *choice, *selecting(site.hosts))
+    assert killed.returncode == -signal.SIGKILL, killed
+    site.expire_locks()
+    assert "has chosen other data" in site.repair("--member", "etcd-2", code=3)
+    site.run(*printed_way_back(site.repair(*choice)).keys, "--yes")
+    assert all(site.etcdctl(f"get {key} | grep -qx x") for key in ("first", "second"))
+
+
 @pytest.mark.parametrize("moment", ["after:6", "after:8", "after:10"])
 def test_a_killed_rejoin_is_finished_up_to_its_promotion(site, moment):
     lose_data(site, site.hosts[2])

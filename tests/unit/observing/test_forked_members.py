@@ -5,10 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.keys.separate_histories import (
     PAGE_BYTES,
     PAGE_KEYS,
     agree_on_keys,
+    has_other_writes,
     oldest_differences,
 )
 
@@ -29,7 +31,7 @@ class Member:
         return SimpleNamespace(most_in_use=len(self.kvs) * self.value_size)
 
     async def range(self, start, *, limit=0, count_only=False, **_):
-        rest = [each for each in self.kvs if each.key >= start]
+        rest = [each for each in self.kvs if each.key >= (start or b"")]
         page = [] if count_only else rest[: limit or None]
         self.loaded.append(len(page) * self.value_size)
         return SimpleNamespace(kvs=page, count=len(rest), more=len(page) < len(rest))
@@ -65,3 +67,10 @@ async def test_equal_members_are_read_once_each_and_not_for_each_pair():
 async def test_one_member_with_other_keys_ends_the_agreement(without):
     members = [Member(2000, 1 << 20, each) for each in ({3}, {3}, without)]
     assert not await agree_on_keys(members, 2001)
+
+
+@pytest.mark.parametrize(("key", "has_forked"), [(b"/000002", False), (b"/other", True)])
+async def test_a_key_that_a_compaction_has_left_can_show_a_fork(key, has_forked):
+    writes = (KeyValue(key, b"", 4, 4, 1, 0), KeyValue(b"/of a large txn", b"", 3, 3, 1, 0))
+    stopped = DataReport(revision=4, writes=writes)
+    assert await has_other_writes(Member(6, 1), stopped) is has_forked

@@ -35,6 +35,14 @@ def copies_on(disks):
     return [copy_of(*disk) for disk in disks.items()]
 
 
+def survivors_on(disks):
+    members = []
+    for copy in copies_on(disks):
+        source = RestoreSource(copy.name, copy.name, 1, "", copy.revision, None)
+        members.append(Survivor(copy.name, False, 2, copy.revision, source, copy=copy))
+    return members
+
+
 @given(DISKS)
 @example(HIDDEN_FORK)
 def test_a_diagnosis_unites_no_separate_histories(disks):
@@ -52,10 +60,7 @@ def test_each_write_has_a_way_back(disks):
 @given(DISKS)
 @example(HIDDEN_FORK)
 def test_the_writes_of_the_named_member_stay_also_if_a_diagnosis_has_united_all(disks):
-    members = []
-    for copy in copies_on(disks):
-        source = RestoreSource(copy.name, copy.name, 1, "", copy.revision, None)
-        members.append(Survivor(copy.name, False, 2, copy.revision, source, copy=copy))
+    members = survivors_on(disks)
     for name in disks:
         wish = SourceWish(name, tuple(disks), is_split=True)
         assert decide(SourceCandidates(members, {}), wish).chosen.name.startswith(name)
@@ -70,3 +75,10 @@ def test_a_common_ancestor_is_not_the_first_choice():
     ancestor = replace(copy_of("a", False), fate=Relation.CONTAINS, found_in={"aa", "ab"})
     forks = [replace(copy_of(name, False), missing_in={"a"}) for name in ("aa", "ab")]
     assert histories_of([ancestor, *forks])[-1] == (ancestor,)
+
+
+@given(DISKS)
+@example(HIDDEN_FORK)
+def test_without_a_name_no_write_is_lost_unasked(disks):
+    decision = decide(SourceCandidates(survivors_on(disks), {}), SourceWish())
+    assert decision.rivals or decision.lost or all(map(decision.chosen.name.startswith, disks))

@@ -59,7 +59,12 @@ def stored_losses(
     if best is None or best.copy.has_no_write:
         yield f"Writes after revision {revision} of {chosen.name} are lost."
     elif best.writes and compare(chosen.copy, best.copy) is Relation.UNKNOWN:
-        yield (
-            f"A compaction hides whether {chosen.name} has the writes of {best.name}, up to revision "
-            f"{best.source.revision}. They are missing if the members once had separate histories."
-        )
+        yield hidden_by_compaction(chosen, best)
+
+
+def hidden_by_compaction(chosen: Survivor, other: Survivor) -> str:
+    """Say that the chosen copy may lack the writes of one with a lower revision."""
+    return (
+        f"A compaction hides whether {chosen.name} has the writes of {other.name}, up to revision "
+        f"{other.source.revision}. They are missing if the members once had separate histories."
+    )

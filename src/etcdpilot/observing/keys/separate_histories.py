@@ -91,6 +91,10 @@ async def search_writes(member: CoreClient, data: DataReport) -> Relation:
         if data.revision > status.revision:
             return Relation.DIFFERS
         pairs = await counterparts(member, data.writes)
+        is_hidden = data.has_wal and len(pairs) < len(data.writes)
+        is_small = status.most_in_use <= LARGEST_SORTED
+        if is_hidden and is_small and await has_other_writes(member, data):
+            return Relation.DIFFERS
     except ClusterFailed:
         return Relation.UNKNOWN
     if have_diverged(pairs):
@@ -100,6 +104,30 @@ async def search_writes(member: CoreClient, data: DataReport) -> Relation:
     is_found = bool(pairs) and pairs[0][1] == data.writes[0]
     is_last = is_found and data.ends_with_keys and data.writes[0].mod_revision == data.revision
     return Relation.CONTAINS if is_last else Relation.UNKNOWN
+
+
+async def has_other_writes(member: CoreClient, data: DataReport) -> bool:
+    """Tell whether it has a key from the last revisions of a database that did not write it then.
+
+    A compaction leaves the last write of each key, so this can show a fork that it has hidden. The
+    sample of a database has all puts after the revision of its oldest one.
+    """
+    first, last = data.writes[-1].mod_revision + 1, data.revision or 0
+    own = {(write.key, write.mod_revision) for write in data.writes}
+    try:
+        answer = await member.kv.range(
+            "",
+            prefix=True,
+            limit=SAMPLES,
+            min_mod_revision=first,
+            sort_by=SortBy.MOD_REVISION,
+            keys_only=True,
+            timeout=DECIDING_SECONDS,
+        )
+    except ClusterFailed:
+        return False
+    of_that_time = (each for each in answer.kvs if first <= each.mod_revision <= last)
+    return any((each.key, each.mod_revision) not in own for each in of_that_time)
 
 
 async def never_had(member: CoreClient, data: DataReport) -> bool:

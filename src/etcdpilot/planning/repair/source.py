@@ -11,7 +11,12 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.clearance import PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways, may_have_forked
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
+from etcdpilot.model.reports.sources import (
+    best_source,
+    hidden_by_compaction,
+    rivals_of,
+    stored_losses,
+)
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
@@ -103,6 +108,8 @@ def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
         return replace(decision, takes_file=bool(wish.file))
     in_stores = () if decision.history else losses_in_stores(chosen, read, wish)
     lost = (*losses_in_logs(chosen, decision, read, wish), *in_stores)
+    if wish.member is None:
+        lost += tuple(hidden_losses(decision.member, read.members))
     is_file_unused = wish.file and wish.file not in (chosen.name, chosen.base)
     if wish.insists or (is_file_unused and (wish.prefers_file or lost)):
         return replace(decision, takes_file=True)
@@ -209,6 +216,20 @@ def losses_in_logs(
         return losses(chosen, {name: log for name, log in logs.items() if name in counting})
     owner = decision.member.name if decision.member else ""
     return losses(chosen, logs, read.voters.get(owner, ()))
+
+
+def is_hidden_from(best: Survivor, member: Survivor) -> bool:
+    """Tell whether two sound copies do not show if the best one has the member's writes."""
+    is_unknown = compare(best.copy, member.copy) is Relation.UNKNOWN
+    are_sound = best.is_exact and member.is_exact and best.name != member.name
+    return is_unknown and are_sound and may_have_forked(best.copy, member.copy)
+
+
+def hidden_losses(best: Survivor | None, members: Sequence[Survivor]) -> Iterator[str]:
+    """Yield a sentence for each member that seems to be behind, but may have another history."""
+    for member in members:
+        if best is not None and is_hidden_from(best, member):
+            yield hidden_by_compaction(best, member)
 
 
 def losses_in_stores(chosen: Survivor, read: SourceCandidates, wish: SourceWish) -> tuple[str, ...]:

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare, may_have_forked
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import GivenUpCopy
-from etcdpilot.planning.repair.source import SourceDecision
+from etcdpilot.planning.repair.source import SourceDecision, is_hidden_from
 from etcdpilot.workflows.backup.survivor_evidence import compare_writes
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
@@ -37,7 +37,7 @@ def has_own_writes(member: Survivor, decision: SourceDecision) -> bool:
     relation = compare(chosen.copy, member.copy)
     if member in decision.given_up:  # one that runs may accept writes until its stop
         return member.running or relation is not Relation.CONTAINS
-    if decision.history and may_have_forked(chosen.copy, member.copy):
+    if decision.member and is_hidden_from(decision.member, member):
         return True
     is_further = member.source.revision > source.revision
     was_never_replaced = LogEnd(member.term, member.index).goes_beyond(chosen)

@@ -52,7 +52,12 @@ from etcdpilot.workflows.backup.losses import (
     offering_kept_copies,
     with_kept_losses,
 )
-from etcdpilot.workflows.backup.recovery_refusals import choice_refusal, loss_refusal, require_data
+from etcdpilot.workflows.backup.recovery_refusals import (
+    choice_refusal,
+    loss_refusal,
+    require_data,
+    require_same_choice,
+)
 from etcdpilot.workflows.backup.restore_plans import (
     RestoreOptions,
     restore_change,
@@ -114,6 +119,8 @@ class QuorumRecovery:
             source = await self.choose_source(context, overtaken)
         elif not await self.continues(context):
             source = await self.choose_source(context, None)
+        elif self.member and self.restore is None:
+            require_same_choice(context.state, (self.member,))
         self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
         inputs = await restore_plans.observe_before_restore(context, self.restore)
         plan = await restore_plans.plan(context, self.restore, inputs)

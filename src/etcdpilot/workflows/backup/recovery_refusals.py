@@ -12,6 +12,9 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
@@ -98,6 +101,29 @@ def advice_against_loss(
         remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
         remedy = Remedy(remedy, *collector.stored.remedies)
     return remedy
+
+
+def require_same_choice(state: StateFolder, named: Collection[str]) -> None:
+    """Raise Refused if finishing an interrupted rebuild gives up the data of a named member.
+
+    Some members may have swapped their data already, so the choice cannot simply be made again.
+    """
+    restore, copies = unfinished(state), state.read(GIVEN_UP)
+    logs = restore.source.old_logs if restore else None
+    kept = (logs.member, *logs.history) if logs else ()
+    for copy in copies:
+        is_of_last_change = copy.noted_at == copies[-1].noted_at
+        if is_of_last_change and copy.member in named and copy.member not in kept:
+            raise Refused(
+                f"{copy.member} is named by --member, but an interrupted command has chosen other data.",
+                why="It has begun to replace the members' data. The old data is renamed, not deleted.",
+                remedy=Remedy(
+                    "Keep the clients away, and finish it without --member. "
+                    f"Its last lines show how to return to the data of {copy.member}:",
+                    Command("repair"),
+                ),
+                code="REF-001",
+            )
 
 
 def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Refused:

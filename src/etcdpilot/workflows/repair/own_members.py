@@ -258,6 +258,10 @@ class OwnMembers:
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Plan the repair under the lock, ask, and take its steps. A dry run only shows them."""
         command, cluster = repair.command or REPAIR, self.goal.cluster
+        if repair.move.cure is Cure.FINISH_REBUILD and run.named and not run.backup:
+            from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
+
+            require_same_choice(self.context.state, run.named)
         dialog = run.dialog(saves=command.verb not in RESTORES)
         if run.dry_run and command.verb in RESTORES:
             no_plan = "A dry run cannot list the steps, because planning them copies the data."

@@ -39,6 +39,7 @@ from etcdpilot.workflows.backup.losses import (
     offering_kept_copies,
     with_kept_losses,
 )
+from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.loss_survey import LossSurvey
@@ -109,6 +110,9 @@ class RebuildChange:
     async def plan(self, context: ClusterContext) -> Plan:
         """Return the plan of the rebuild, and give the gate its loss and the user's consent."""
         steps = await self.steps()
+        is_resumed = bool(steps) and self.decision.source is None
+        if is_resumed and not self.run.backup:
+            require_same_choice(context.state, self.run.named)
         context.clearance = self.clearance
         return plan_for_files(context, steps)
 
