@@ -263,7 +263,7 @@ def test_an_external_ca_key_with_a_passphrase_can_sign_certificates(
     ):
         assert told in cluster.run("apply", "--yes", code=2, env=env).err
         written = {each.name for each in cluster.path.glob("members/*/*")}
-        assert written <= {"lock", "generation.json"}
+        assert written <= {".gitignore", "lock", "generation.json"}
         assert not (cluster.state / "authorities").exists()
     (cluster.path / "words").write_text("open sesame\n")
     cluster.run("apply", "--yes", env={"ETCDPILOT_CA_PASSPHRASE_FILE": "words"})

@@ -62,6 +62,7 @@ class Node:
         for name, stem in OF_KUBEADM.items():
             certificate, key = self.cluster.pki.write(name, "127.0.0.1", common_name=name)
             (self.pki / f"{stem}.key").write_bytes(key)
+            (self.pki / f"{stem}.key").chmod(0o600)
             for file in (self.pki / f"{stem}.crt", self.etc / "renewed" / name):
                 file.write_bytes(redated(certificate, self.ca_key, 364))
             (self.etc / "renewed" / f"{name}.path").write_text(f"{PKI}/{stem}.crt")
