@@ -67,11 +67,13 @@ class Site:
         done = self.run("apply", "--yes", *words, code=code, **more)
         return done.stdout + done.stderr
 
-    def run_and_kill(self, moment: str, *words: str) -> subprocess.CompletedProcess[str]:
+    def run_and_kill(
+        self, moment: str, *words: str, **more: Any
+    ) -> subprocess.CompletedProcess[str]:
         """Run `etcdpilot WORDS`, and kill it at this moment, unless it ends before.
         `lab.support.crash_injection` describes the moments."""
         return self.lab.run_etcdpilot(
-            [*CRASH_INJECTION, moment, *words], cwd=self.folder, timeout=300
+            [*CRASH_INJECTION, moment, *words], cwd=self.folder, timeout=300, **more
         )
 
     def expire_locks(self) -> None:

@@ -127,7 +127,8 @@ def test_a_killed_rebuild_is_not_finished_against_another_choice(site):
     site.start(*site.hosts[1:])
     until(lambda: site.etcdctl("put second x", at=site.hosts[1]), 60)
     choice = ("--member", "etcd-1", "--rebuild")
-    killed = site.run_and_kill("after:8", "repair", "--yes", *choice, *selecting(site.hosts))
+    words = ("repair", "--yes", *choice, *selecting(site.hosts))
+    killed = site.run_and_kill("after:8", *words, env={"XDG_STATE_HOME": f"{site.folder}/state"})
     assert killed.returncode == -signal.SIGKILL, killed
     site.expire_locks()
     assert "has chosen other data" in site.repair("--member", "etcd-2", code=3)

@@ -111,8 +111,10 @@ class RebuildChange:
         """Return the plan of the rebuild, and give the gate its loss and the user's consent."""
         steps = await self.steps()
         is_resumed = bool(steps) and self.decision.source is None
-        if is_resumed and not self.run.backup:
+        if is_resumed and self.run.named and not self.run.backup:
             require_same_choice(context.state, self.run.named)
+            # If it began on another machine, this one has no record of its choice.
+            self.run.user.tell("--member is not used: the interrupted rebuild has chosen its data.")
         context.clearance = self.clearance
         return plan_for_files(context, steps)
 
