@@ -305,6 +305,8 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
     if not is_accepted and any(finding.rule == EMPTY_CONTAINER for finding in findings):
         return HealthAnswer.in_doubt("it has no keys, and data on its host may be its own")
     if not quorum_of(evidence).holds:
+        if any(member.signs.proves_quorum for member in evidence.members):
+            return HealthAnswer.not_checked("too few members have shown their state")
         return HealthAnswer.not_checked("no quorum has answered")
     for member in evidence.installed:
         if member.seen.next_start and member.seen.next_start.other_data:
