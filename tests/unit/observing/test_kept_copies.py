@@ -6,6 +6,7 @@ import os
 import subprocess
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,7 +26,8 @@ from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE, intact_records
+from etcdpilot.libs.wal.summary import summary_of
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.starts import MemberLocation
@@ -34,6 +36,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.copy_sites import ON_VOLUME, CopySite
 from etcdpilot.workflows.context.kept_copies import copies_at, copies_in_state, opened_at
+from etcdpilot.workflows.context.loss_survey import LossSurvey
 
 RUN = LocalMachine().run
 URL = "http://127.0.0.1:2380"
@@ -164,6 +167,18 @@ def test_only_requests_that_change_keys_raise_the_revision(tmp_path):
     (copy,) = listed(site := site_in(tmp_path))
     assert (copy.revision, copy.is_estimate) == (6, False)
     assert fetched_revision(site, copy.name) == 6
+
+
+@pytest.mark.parametrize(("deleted", "revision"), [(b"missing", 3001), (b"other", 3002)])
+def test_an_estimate_goes_no_further_than_a_survivor_with_the_same_log(tmp_path, deleted, revision):
+    for folder, key in (("etcd.old", b"missing"), ("etcd", deleted)):
+        write_data(tmp_path / folder, [{"delete": {"key": key}}], keys=3000)
+    (copy,) = listed(site_in(tmp_path))
+    assert (copy.revision, copy.is_estimate) == (3002, True)
+    (wal,) = tmp_path.glob("etcd/member/wal/*")
+    survivor = Mock(is_exact=True, index=3001, source=Mock(revision=3001))
+    survivor.copy.log.marks = summary_of(intact_records(wal.read_bytes())).marks
+    assert LossSurvey(copy.time, survivors=[survivor]).revision_of(copy) == revision
 
 
 def test_a_list_reads_only_the_ends_of_large_files(tmp_path):

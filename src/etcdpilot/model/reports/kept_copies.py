@@ -1,12 +1,18 @@
 """Describes old data that no member uses: what we set aside, and what people renamed."""
 
+from __future__ import annotations
+
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+
+if TYPE_CHECKING:
+    from etcdpilot.libs.wal.summary import EntryMark
 
 CLAIM_PREFIX = "pvc/"
 # The member may have a host, also an IPv6 address. Then a path, or a claim.
@@ -43,6 +49,7 @@ class KeptCopy:
     wal: str = ""  # its WAL directory, if that is not below `path`
     parts: tuple[str, ...] = ()  # its folders or files, without links; `path` may have other things
     auth_revision: int | None = None
+    last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
 
     @property
     def name(self) -> str:
@@ -56,7 +63,7 @@ class KeptCopies:
     copies: tuple[KeptCopy, ...] = ()
     unexamined: Mapping[str, str] = field(default_factory=dict)  # the reason, by member
 
-    def plus(self, copies: Iterable[KeptCopy], unexamined: Mapping[str, str]) -> "KeptCopies":
+    def plus(self, copies: Iterable[KeptCopy], unexamined: Mapping[str, str]) -> KeptCopies:
         both = sorted((*self.copies, *copies), key=lambda each: each.name)
         both.sort(key=lambda each: -each.time.timestamp() if each.time else 0)
         return KeptCopies(tuple(both), dict(sorted({**self.unexamined, **unexamined}.items())))

@@ -193,8 +193,9 @@ async def described(
     result = await in_pieces(run, partial(read_revision, files))
     if not isinstance(result, Known):
         return replace(copy, problem=result.why)
-    revision, is_exact, of_auth = result.value
-    return replace(copy, revision=revision, is_estimate=not is_exact, auth_revision=of_auth)
+    revision, is_exact, of_auth, last_request = result.value
+    copy = replace(copy, revision=revision, is_estimate=not is_exact, auth_revision=of_auth)
+    return replace(copy, last_request=last_request)
 
 
 def read_revision(files: KeptFiles, read: ReadPiece) -> RevisionInFiles:

@@ -4,6 +4,8 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from google_crc32c import value as crc32c
+
 from etcdpilot.hosts.failed_start_scripts import BLOCK
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.replay.keys import Doubt, KeyRange, LiveKey, is_within
@@ -14,7 +16,7 @@ from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.wal import frames
 from etcdpilot.libs.wal.entries import RaftEntry
-from etcdpilot.libs.wal.summary import OF_MEMBERS
+from etcdpilot.libs.wal.summary import OF_MEMBERS, EntryMark
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.observing.starts.data_damage import ReadPiece, index_of, part, written_part
 
@@ -26,6 +28,7 @@ class RevisionInFiles(NamedTuple):
     number: int
     is_exact: bool
     of_auth: int = 1  # grows with each change of users and roles
+    last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
 
 
 class RecentKeys:
@@ -85,7 +88,11 @@ def last_revision(
         return result
     keys = RecentKeys(revisions.current)
     keys.read(database, revisions)
-    return replayed(database, entries, keys)
+    result = replayed(database, entries, keys)
+    if result.is_exact:
+        return result
+    last = next(entry for entry in reversed(entries) if entry.data)
+    return result._replace(last_request=(last.number, EntryMark(last.term, crc32c(last.data))))
 
 
 def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys) -> RevisionInFiles:

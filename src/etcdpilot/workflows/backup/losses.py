@@ -153,6 +153,7 @@ async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> Non
 
     That includes the writes which only the WALs have, and why some data cannot be used.
     """
+    survey.survivors = tuple(collector.usable)
     for name, damage in collector.damage.items():
         survey.causes.pop(name, None)
         survey.add_cause(name, DataTrouble.DAMAGED, "; ".join(damage))

@@ -29,6 +29,7 @@ from etcdpilot.model.losses import (
 )
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.kept_copies import KeptCopy, kept_name, split_name
+from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.observing.keys.key_counts import (
     QUESTION_SECONDS,
     TOO_SLOW,
@@ -63,6 +64,7 @@ class LossSurvey:
     openers: dict[str, OpenSide] = field(default_factory=dict)
     unexamined: dict[str, str] = field(default_factory=dict)
     counted: dict[tuple[str, str], Known[KeyCounts] | Unknown] = field(default_factory=dict)
+    survivors: Sequence[Survivor] = ()  # the members whose data a recovery has read
 
     def site_of(self, member: str) -> CopySite | None:
         """A member that is replaced on another host has the second site of its name."""
@@ -154,11 +156,23 @@ class LossSurvey:
                 origin = CopyOrigin.KEPT if copy.member else known.origin
                 self.add(replace(known, origin=origin, time=known.time or copy.time))
                 continue
-            row = ListedCopy(copy.name, CopyOrigin.KEPT, copy.revision, copy.time)
+            row = ListedCopy(copy.name, CopyOrigin.KEPT, self.revision_of(copy), copy.time)
             row = replace(row, auth_revision=copy.auth_revision)
             note = copy.problem or copy.reason
             self.add(replace(row, cluster_id=copy.cluster_id, note=note, reference=copy.name))
             self.add_opener(copy)
+
+    def revision_of(self, copy: KeptCopy) -> int | None:
+        """Return its revision. An estimate ends at that of a survivor with its last request."""
+        if not (copy.revision and copy.last_request):
+            return copy.revision
+        index, mark = copy.last_request
+        revisions = [copy.revision]
+        for survivor in self.survivors:
+            has_applied = survivor.is_exact and survivor.index >= index
+            if has_applied and survivor.copy.log.marks.get(index) == mark:
+                revisions.append(survivor.source.revision)
+        return min(revisions)
 
     def add_opener(self, copy: KeptCopy) -> None:
         from etcdpilot.backups.keyring import Keyring
