@@ -3,13 +3,18 @@
 import re
 import shlex
 import shutil
-from dataclasses import astuple
+from dataclasses import astuple, replace
+from datetime import UTC, datetime
 
 import pytest
 import yaml
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.upkeep import TASKS
 from lab.support.extent import only_long
 from tests.support.help_examples import run_examples
 from tests.support.outside_ca import OutsideCa
@@ -25,6 +30,13 @@ LimitNOFILE=65536
 [Install]
 WantedBy=multi-user.target
 """
+
+
+def note_weak_host(state):
+    """Leave the warning that the maintenance would record for a small machine."""
+    warning, now = Finding.warning("HOST-007", "etcd-1", "It has one core."), datetime.now(UTC)
+    problem = OpenProblem(Trouble.of(warning), Task.DOCTOR, now, now)
+    StateFolder(state).amend(TASKS, lambda record: replace(record, problems=(problem,)))
 
 
 def run_section(section, folder, before=None, variables=None):
@@ -86,6 +98,9 @@ def test_the_examples_of_changes_and_recoveries(folder):
     backup = {"store": f"{folder.path}/backups", "stream": True}
     before = {
         "backup stream": lambda: configure(state / "cluster.yaml", backup=backup),
+        'upkeep accept HOST-007 --reason "staging has small machines"': lambda: note_weak_host(
+            state
+        ),
         "recover quorum": lose_quorum,
         "recover quorum --member etcd-0": lose_quorum,
         "recover data etcd-data --out saved.db": lambda: shutil.copytree(

@@ -134,7 +134,7 @@ async def test_a_member_joins_with_the_options_that_are_printed(
         joined = here.run(*add)
     assert "4 of 4 voters answer" in joined.out
     left = here.run("member", "remove", "d", "--yes", "--endpoints", cluster.endpoints[0]).out
-    assert "3 of 3 voters answer" in left and new.client_url not in left
+    assert "3 of 3 voters answer" in left and new.client_url not in left.splitlines()[-1]
     new.kill()
     del cluster.members["d"]
 

@@ -98,7 +98,9 @@ def test_the_second_store_and_the_private_key_are_enough(cluster: Recording) -> 
     refused = cluster.run(*words, code=3).err
     assert signer in refused and len(refused.splitlines()) < 12
     cluster.configure(copy=second, signed_by=signer)
-    assert "--decrypt-with" in cluster.run(*words, code=3).err
+    unclear = cluster.run(*words, code=3).err  # the first store may only be not mounted
+    advised = unclear.partition("etcdpilot restore ")[2].splitlines()[0].split()
+    assert "--decrypt-with" in cluster.run("restore", *advised, "--yes", code=3).err
     words += ("--decrypt-with", "key.txt")
     cluster.configure(copy=second, signed_by=signer, keep={"last": 1}, stream={"keep": "1s"})
     cluster.run("backup", "save", "--scheduled")
