@@ -153,7 +153,7 @@ def filled(cluster: Restoring, members: int, etcd: Etcd = NEWEST) -> None:
 
 def first_remedy(cluster: Restoring) -> list[str]:
     first = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
-    assert "damaged" in first["what"], first
+    assert "damaged" in first["what"] and first["commands"], str(first)
     return first["commands"][0]["argv"][1:]
 
 
