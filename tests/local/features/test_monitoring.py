@@ -17,6 +17,7 @@ from lab.generators.doctor.real_faults import FAULTS, RealFault, client_of, sett
 from lab.support.extent import only_long
 from lab.support.injection import inject
 from lab.support.load import LoadProcess
+from lab.support.local.changing import reserve_port_pairs
 from lab.support.local.commands import Folder
 from lab.support.local.raw_etcd import RawCluster, found_binaries, usual_binaries
 from tests.local.prometheus import has_data, monitored, needs_prometheus, scrape_of
@@ -50,7 +51,8 @@ def test_planned_changes_raise_no_alert(tmp_path: Path) -> None:
     """Ten minutes under load. The times in the printed files are not shortened."""
     old, new = found_binaries()[-2:]
     folder = Folder.at(tmp_path, ETCDPILOT_ETCD=str(old.etcd.parent))
-    folder.run("up")
+    # Another test could take a default port while its member restarts.
+    folder.run("up", "--port", str(reserve_port_pairs()[0][0]))
     members = folder.run("status", "-o", "json").document["members"]
     load = LoadProcess(
         [each["client_urls"][0] for each in members],
