@@ -116,9 +116,7 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
     if updated != logs:
         note_restore(context.state, restore.with_logs(updated))
     if ahead:
-        raise stale_plan_error(
-            f"There are newer writes on {listed(tuple(ahead))} than in {restore.source.name}."
-        )
+        raise stale_plan_error(updated.newer_writes_text)
 
 
 def has_kept_history(name: str, host: HostObservation, logs: OldLogs) -> bool:

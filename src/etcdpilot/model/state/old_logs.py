@@ -3,6 +3,7 @@
 from typing import Protocol
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
 
 
 class LogPosition(Protocol):
@@ -42,6 +43,12 @@ class OldLogs:
     ahead: tuple[tuple[str, LogEnd], ...] = ()  # those that went further at a later look
     history: tuple[str, ...] = ()  # of separate clusters: the members of the one that was chosen
     given_up: tuple[tuple[str, LogEnd], ...] = ()  # the others: consent ends with these logs
+
+    @property
+    def newer_writes_text(self) -> str:
+        """Say whose logs are ahead. An election also adds an entry, so that proves no write."""
+        names = listed(tuple(dict(self.ahead)))
+        return f"There may be newer writes on {names}: the WAL there goes beyond the chosen data."
 
     def ends_with_quorum_of(self, cluster_id: str) -> bool:
         """Tell whether the recovery is needless once this cluster has a quorum."""

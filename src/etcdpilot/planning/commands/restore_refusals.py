@@ -49,7 +49,7 @@ def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
         yield nothing_to_recover(inputs)
     elif logs.ahead:
         yield Refusal(
-            f"There are newer writes on {listed(tuple(dict(logs.ahead)))} than in {restore.source.name}.",
+            logs.newer_writes_text,
             "The interrupted recovery would lose them.",
             Remedy(
                 "Recover from the newest data:",
