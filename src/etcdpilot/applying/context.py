@@ -53,7 +53,7 @@ class StepContext:
     # By member, for a rollback. They include keys, so they are never recorded.
     previous_certificates: dict[str, dict[str, FileToWrite]] = field(default_factory=dict)
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # before a restore
-    kept_at: dict[str, str] = field(default_factory=dict)  # the data that was set aside, by member
+    kept_at: dict[Step, str] = field(default_factory=dict)  # where each has put old data
     snapshots: list[str] = field(default_factory=list)  # where steps have saved them
     to_start: list[str] = field(default_factory=list)  # by the rest of a rolling plan
     reconfigured: set[str] = field(default_factory=set)  # by this plan

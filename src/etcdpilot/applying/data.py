@@ -1,5 +1,6 @@
 """Renames and moves data. It is never deleted: the new name contains the time."""
 
+import posixpath
 from contextlib import suppress
 
 from etcdpilot.applying.context import StepContext
@@ -11,7 +12,14 @@ from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.state.installed import machine_at
-from etcdpilot.model.steps.steps import FreeHosts, KeepCopy, MoveData, MoveDataAside, RenameData
+from etcdpilot.model.steps.steps import (
+    KEPT_COPY,
+    FreeHosts,
+    KeepCopy,
+    MoveData,
+    MoveDataAside,
+    RenameData,
+)
 from etcdpilot.model.units import size
 from etcdpilot.state.given_up import note_place
 from etcdpilot.state.records import KEPT_DATA, KeptData
@@ -41,7 +49,7 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     await judge_if_returned(step.member, context)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
-        context.kept_at[step.member] = kept
+        context.kept_at[step] = kept
         note_kept(context.state, step.member, kept)
         note_place(context.state, step.member, kept, holder_of(step.member, context))
 
@@ -55,15 +63,25 @@ def holder_of(member: str, context: StepContext) -> str:
 
 
 async def keep_copy(step: KeepCopy, context: StepContext) -> None:
-    """Raise Refused if there is no room, unless the user has accepted that."""
+    """Copy the files of a member that is down, and note where the copy is.
+
+    Raise Refused if there is no room, unless the user has accepted that.
+    """
     script = (f"copying {step.data}", KEEP_COPY, step.data, step.wal)
     if machine := machine_at(step.host, () if context.wanted.has_hosts else context.installed):
-        lacking = await machine.run(*script, seconds=COPY_SECONDS)
+        output = await machine.run(*script, seconds=COPY_SECONDS)
     else:
         async with context.driver(step.member).at_data(changes=True) as run:
-            lacking = await run(*script)
-    if not lacking.strip():
-        return
+            output = await run(*script)
+    answer = output.decode().strip()
+    if answer.startswith(KEPT_COPY):
+        context.kept_at[step] = posixpath.join(step.data, answer)
+    elif answer:
+        refuse_or_skip_copy(step, int(answer) << 10, context)
+
+
+def refuse_or_skip_copy(step: KeepCopy, lacking_bytes: int, context: StepContext) -> None:
+    """Raise Refused because a copy does not fit, or only warn if the user has accepted that."""
     what = f"There is no room for a copy of the data of {step.member} in {step.data}."
     if step.may_skip:
         context.tell(f"{what} It starts without one.")
@@ -73,7 +91,7 @@ async def keep_copy(step: KeepCopy, context: StepContext) -> None:
     )
     remedy = Remedy(
         None if context.wanted.has_hosts else all_hosts,
-        f"Free or add {size(int(lacking) << 10)} there, and run this again. {mention('backup list')} shows the kept "
+        f"Free or add {size(lacking_bytes)} there, and run this again. {mention('backup list')} shows the kept "
         "copies that take space. To start it without a copy:",
         Command("repair --accept-data-loss"),
     )

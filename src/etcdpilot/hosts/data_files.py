@@ -32,15 +32,17 @@ done
 """
 )
 
-# The same arguments. Prints the KiB that are lacking, or nothing. The leader may send its database
-# afterwards, which needs room too. The copy is named after its WAL, so a start that fails again and
-# again leaves only one.
+# The same arguments. Prints the name of the copy, or the KiB that are lacking, or nothing if there
+# is no data. The leader may send its database afterwards, which needs room too. The copy is named
+# after its WAL, so a start that fails again and again leaves only one.
 KEEP_COPY = rf"""
 set -eu
 umask 077
 snap=$1/member/snap wal=$2 new=$1/member.copying
-kept=$1/{KEPT_COPY}$(cat -- "$wal"/*.wal 2>/dev/null | cksum | cut -d ' ' -f 1)
-[ -d "$snap" ] && [ ! -e "$kept" ] || exit 0
+name={KEPT_COPY}$(cat -- "$wal"/*.wal 2>/dev/null | cksum | cut -d ' ' -f 1)
+kept=$1/$name
+[ -d "$snap" ] || exit 0
+[ ! -e "$kept" ] || {{ echo "$name"; exit 0; }}
 rm -rf -- "$new"
 used() {{ du -skL -- "$1" 2>/dev/null | cut -f 1; }}
 free=$(df -Pk -- "$1" | {{ read -r _ && read -r _ _ _ free _ && echo "$free"; }})
@@ -54,6 +56,7 @@ for file in "$wal"/*.wal; do [ ! -f "$file" ] || cp -P -p -- "$file" wal; done
 sync -f . 2>/dev/null || sync
 mv -- "$new" "$kept"
 sync -f . 2>/dev/null || sync
+echo "$name"
 """
 
 # $1 a directory, $2 the end of the names. Prints the same as LIST.

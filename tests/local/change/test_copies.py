@@ -180,6 +180,26 @@ def test_the_only_copy_is_not_removed_because_the_cluster_file_lacks_it(cluster)
     assert "CLU-002" in said and "--member etcd-0" in said
 
 
+@only_long
+def test_a_named_ancestor_that_must_rejoin_is_refused_before_any_change(cluster):
+    members, images = cluster.state / "members", cluster.path / "images"
+    cluster.run("down", "--yes")
+    shutil.copytree(members, images, symlinks=True)
+    cluster.run("up")
+    cluster.run("kv", "put", "first", "history")
+    cluster.run("down", "--yes")
+    for name in LOST:
+        shutil.rmtree(members / name)
+        (images / name).rename(members / name)
+    alone = (members / "etcd-2/run").read_text().replace("--name=", "--force-new-cluster --name=")
+    subprocess.run(["sh", "-c", 'sh -c "$0" >/dev/null 2>&1 &', alone], check=True)
+    put = ("ctl", "--", "--endpoints", url_of(cluster, 2), "put", "second", "history")
+    until(lambda: cluster.run(*put, code=None).code == 0)
+    said = cluster.run("repair", "--yes", "--member", "etcd-1", code=3).err
+    assert "could only rejoin without its data" in said
+    assert not list(members.glob("*/data.aside-*"))
+
+
 def spoil_value(cluster, name):
     with (cluster.state / "members" / name / "data/member/snap/db").open("r+b") as file:
         until(lambda: file.seek(0) == 0 and b"from the beginning" in file.read())
@@ -210,11 +230,13 @@ def test_a_leader_that_a_majority_contradicts_fills_no_member(cluster):
     assert value_at(cluster, 3, "kept") == b"from the beginning"
 
 
-@only_long
-def test_data_is_copied_before_its_start_if_the_others_have_forgotten_its_time(cluster):
+def stop_until_forgotten(cluster):
+    """Keep etcd-2 down until the others have purged their WAL and compacted."""
     with_options(cluster, "{snapshot-count: 5, max-wals: 1}")
-    cluster.run("ctl", "--", "put", "beat", "old")
-    cluster.run("member", "stop", "etcd-2", "--yes")
+    with client_of(cluster, 2) as client:
+        for _ in range(3):  # the WAL records a commit only with a later entry
+            client.put("beat", "old")
+    cluster.kill("etcd-2")
     with client_of(cluster, 0) as client:
         for _ in range(150):  # more than two WAL files
             revision = client.put("beat", bytes(1_000_000)).header.revision
@@ -225,6 +247,26 @@ def test_data_is_copied_before_its_start_if_the_others_have_forgotten_its_time(c
         ),
         60,
     )
+
+
+@only_long
+def test_a_repair_shows_how_to_use_the_copy_that_it_could_not_compare(cluster):
+    cluster.run("kv", "put", "/app/gone", "once")
+    stop_until_forgotten(cluster)
+    cluster.run("ctl", "--", "del", "/app/gone")
+    report = cluster.run("repair", "--yes", "-o", "json").document
+    (kept,) = cluster.state.glob("members/etcd-2/data/member.kept-*")
+    assert report["kept"] == [{"place": "etcd-2", "path": str(kept)}]
+    (task,) = report["afterwards"]
+    diff, undo = (each["argv"][1:] for each in task["commands"])
+    assert "/app/gone" in cluster.run(*diff, code=None).out
+    cluster.run(*(word.replace("PREFIX", "/app/") for word in undo), "--yes")
+    assert value_at(cluster, 2, "/app/gone") == b"once"
+
+
+@only_long
+def test_data_is_copied_before_its_start_if_the_others_have_forgotten_its_time(cluster):
+    stop_until_forgotten(cluster)
     started = cluster.run("member", "start", "etcd-2", "--yes")
     assert "member.kept-" in started.out
     (kept,) = cluster.state.glob("members/etcd-2/data/member.kept-*")

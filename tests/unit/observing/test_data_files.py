@@ -103,9 +103,9 @@ def test_repeated_starts_keep_one_copy_of_each_log(tmp_path):
     data, keep = tmp_path / "with space", ("sh", "-c", KEEP_COPY, "sh", place.data, place.wal)
     (data / "member/snap/db").write_bytes(b"keys")
     (data / "member.copying").mkdir()  # of an interrupted run
-    for _ in range(2):
-        assert subprocess.run(keep, check=True, capture_output=True).stdout == b""
+    answers = {subprocess.check_output(keep, text=True) for _ in range(2)}
     (copy,) = data.glob("member.*")
+    assert answers == {f"{copy.name}\n"}
     (wal,) = data.glob("member/wal/*")
     assert (copy / "snap/db").read_bytes() == b"keys"
     assert (copy / "wal" / wal.name).read_bytes() == wal.read_bytes()

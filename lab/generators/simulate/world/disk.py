@@ -101,7 +101,7 @@ class Disk:
         return answer
 
     def keep(self, path, _wal):
-        return keep_copy(self.places, self.key_of(path)) or b""
+        return keep_copy(self.places, self.key_of(path))
 
 
 def on_controller(real):

@@ -69,8 +69,13 @@ def write_directory(world, data, into):
 
 
 def keep_copy(places, path):
-    if data := places.get(path):
-        places.setdefault(f"{path}/{KEPT_COPY}{data.store.index}", replace(data))
+    """Return the name of the copy, as the script prints it."""
+    data = places.get(path)
+    if not data:
+        return b""
+    name = f"{KEPT_COPY}{data.store.index}"
+    places.setdefault(f"{path}/{name}", replace(data))
+    return name.encode()
 
 
 async def data_in(run, place):

@@ -62,7 +62,7 @@ class ClusterContext:
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
     waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
-    kept_at: dict[str, str] = field(default_factory=dict)  # the data that was set aside, by member
+    kept_at: dict[Step, str] = field(default_factory=dict)  # where each has put old data
     snapshots: list[str] = field(default_factory=list)  # where steps have saved them
     lock: HeldLock | None = None  # while it is held
     taken_over: Holder | None = None  # whose expired lock, until the journal says so

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import AccessEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
@@ -13,6 +13,7 @@ from etcdpilot.model.losses import LossReport
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.kept_copies import kept_name
 from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_repair
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy
@@ -44,7 +45,7 @@ class RepairReport:
     changes: list[str] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)  # those changes that were shown as progress
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
-    kept_at: dict[str, str] = field(default_factory=dict)  # as the present change fills it
+    kept_at: dict[Step, str] = field(default_factory=dict)  # as the present change fills it
     snapshots: list[str] = field(default_factory=list)  # likewise
     unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
@@ -101,6 +102,8 @@ class RepairReport:
         self.changes.append(step.title)
         self.steps.append(step.title)
         self.kept += self.files_kept_by(step)
+        if isinstance(step, KeepCopy) and step in self.kept_at:
+            self.afterwards.append(comparison_task(step.member, self.kept_at[step]))
         if self.snapshots and self.backup is None:
             self.backup = self.snapshots[0]
         if isinstance(step, CorrectMembers):
@@ -112,8 +115,10 @@ class RepairReport:
         match step:
             case MoveDataAside():
                 usual_place = step.wording.aside_place.format(path=step.path)
-                yield step.member, self.kept_at.get(step.member) or usual_place
-            case KeepCopy() | KeepDeletedFiles(is_repeated=False):
+                yield step.member, self.kept_at.get(step) or usual_place
+            case KeepCopy() if step in self.kept_at:
+                yield step.member, self.kept_at[step]
+            case KeepDeletedFiles(is_repeated=False):
                 yield step.member, step.place
             case InstallBinaries() if self.cluster_file:
                 for member in step.members:
@@ -142,6 +147,17 @@ class RepairReport:
         for name in [each for each in self.unverified if is_last or each in statuses]:
             self.unverified[name].require_shown(name, statuses.get(name))
             del self.unverified[name]
+
+
+def comparison_task(member: str, path: str) -> Remedy:
+    """Ask the user to look for lost keys in the copy of data that could not be compared."""
+    copy = kept_name(member, path)
+    return Remedy(
+        f"It is not known whether the others had all writes of {member}. Check for missing keys:",
+        Command("backup diff {}", copy),
+        "To bring back those below a prefix, unless they are objects of Kubernetes:",
+        Command("kv undo PREFIX --backup {} --only-missing", copy),
+    )
 
 
 def replaced_units(step: WriteFiles) -> Iterator[tuple[str, str]]:
