@@ -167,9 +167,17 @@ def test_an_older_binary_was_installed(site):
     assert "An earlier repair has adopted" in site.repair()
 
 
+def let_the_third_lead(site):
+    third = "$(/usr/sbin/etcdctl member list | grep etcd-3 | cut -d, -f1)"
+    assert any(site.etcdctl(f"move-leader {third}", at=host) for host in site.hosts)
+
+
 @only_long
-def test_a_snapshot_was_restored_on_one_member(site):
+@pytest.mark.parametrize("has_new_leader", [False, True])
+def test_a_snapshot_was_restored_on_one_member(site, has_new_leader):
+    """It crashes only if the leader remembers its old log. A new one sends all writes again."""
     host = site.hosts[0]
+    let_the_third_lead(site)
     site.save_snapshot()
     assert site.etcdctl("put later x")
     host.put(ETCD.directory / "etcdutl", "/usr/sbin/etcdutl", 0o755)
@@ -178,9 +186,17 @@ def test_a_snapshot_was_restored_on_one_member(site):
         f"--initial-advertise-peer-urls $ETCD_INITIAL_ADVERTISE_PEER_URLS --data-dir {USUAL.data}"
     )
     restore = f". {SETTINGS}; /usr/sbin/etcdutl snapshot restore /root/backup.db {options}"
+    if has_new_leader:
+        site.stop(host)
+        site.restart_after(":", *site.hosts[1:])
     site.restart_after(f"rm -r {USUAL.data}; {restore}; chown -R etcd: {USUAL.data}", host)
-    until(lambda: "panic" in host.journal("etcd"), 60)
-    site.repair()
+    if has_new_leader:
+        until(lambda: site.etcdctl("get later", at=host), 60)
+        assert "--member etcd-2" in site.repair(code=3)
+        site.repair("--member", "etcd-2")
+    else:
+        until(lambda: "panic" in host.journal("etcd"), 60)
+        site.repair()
     site.assert_whole(adopted=False)
     site.run("kv", "get", "later", *selecting([host]))
 
@@ -209,8 +225,7 @@ def test_a_member_that_differs_from_two_that_agree_rejoins_in_place(site, has_al
     if has_alarm:
         site.restart_after(f"echo ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME=5s >>{SETTINGS}")
     until(lambda: site.etcdctl("put setting GOODVALUE"), 60)
-    third = "$(/usr/sbin/etcdctl member list | grep etcd-3 | cut -d, -f1)"
-    assert any(site.etcdctl(f"move-leader {third}", at=host) for host in site.hosts)
+    let_the_third_lead(site)
     database = site.hosts[2].root / USUAL.data.lstrip("/") / "member/snap/db"
     until(lambda: b"GOODVALUE" in database.read_bytes(), 60)
     with database.open("r+b") as file:
