@@ -68,7 +68,9 @@ def test_after_a_ca_rotation_during_writes_no_member_accepts_the_old_ca(
     cluster: Certified,
 ):
     cluster.begin_with(3)
-    with cluster.under_load() as seen:
+    # An attempt at a spare port would count as a repeat.
+    members = [f"https://127.0.0.1:{client}" for client, _ in cluster.ports[:3]]
+    with cluster.under_load(members) as seen:
         cluster.run("pki", "rotate-ca", "--yes")
     repeated_at_most(1, seen)
     cluster.assert_old_ca_refused()
