@@ -44,6 +44,7 @@ COMPACTING_SECONDS = 300.0
 CONFIRMING_SECONDS = 5.0
 LEAST_SECONDS = 60.0  # for a defragmentation
 PATIENCE = 120.0
+NOT_FALLING_SECONDS = 5.0
 SAME_FOR = 3  # equal results in a row, a quarter of a second apart, after which compaction counts as finished
 
 
@@ -124,16 +125,27 @@ def require_member(name: str, status: MemberStatus, context: StepContext) -> Non
 
 
 async def settled(name: str, context: StepContext) -> MemberStatus:
-    """Its status when the compaction is finished, which continues after the answer."""
+    """Wait until the member's compaction frees no more space, and return its status.
+
+    A compaction goes on in the background. While clients write, the size never stays the same, so
+    it is enough that it has stopped falling.
+    """
+    status, clock = await status_of(name, context), context.clock
     if name in context.compacted:
-        return await status_of(name, context)
-    began, observed = context.clock.monotonic(), [await status_of(name, context)]
-    while len({each.db_size_in_use for each in observed}) > 1 or len(observed) < SAME_FOR:
-        if context.clock.monotonic() - began > PATIENCE:
-            break  # with many writes, the numbers never stay the same
-        await context.clock.sleep(0.25)
-        observed = [*observed[-SAME_FOR + 1 :], await status_of(name, context)]
-    return observed[-1]
+        return status
+    began = last_fall = clock.monotonic()
+    sizes = [status.most_in_use]
+    while sizes[-SAME_FOR:] != [status.most_in_use] * SAME_FOR:
+        now = clock.monotonic()
+        if now - began > PATIENCE or now - last_fall > NOT_FALLING_SECONDS:
+            break
+        await clock.sleep(0.25)
+        status = await status_of(name, context)
+        if status.most_in_use < min(sizes):
+            last_fall = clock.monotonic()
+            context.show_wait(f"waiting until the used space of {name} stops falling")
+        sizes.append(status.most_in_use)
+    return status
 
 
 async def status_of(name: str, context: StepContext) -> MemberStatus:

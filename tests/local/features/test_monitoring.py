@@ -69,7 +69,7 @@ def test_planned_changes_raise_no_alert(tmp_path: Path) -> None:
                 ("defrag", "--all"),
                 ("upgrade", new.version, "--etcd-dir", str(new.etcd.parent)),
             ):
-                # Without a timeout, because `defrag` takes long under load.
+                # Without a timeout, because a rolling change takes long under load.
                 command = folder.command(*change, "--yes")
                 subprocess.run(command, cwd=folder.path, env=folder.environment, check=True)
                 assert prometheus.firing() == set(), change
