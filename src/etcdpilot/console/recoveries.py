@@ -75,7 +75,11 @@ def recover_cluster(
     terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
     asyncio.run(recover())
     if call.prints_text:
+        from etcdpilot.workflows.state.lost_site import backup_task
+
         say(after_text(cluster.wanted, completed_restore(cluster.state)))
+        if saving := backup_task(cluster):
+            say(saving)
 
 
 def survivors_text(collector: SurvivorCollector, used: Survivor | None) -> str:

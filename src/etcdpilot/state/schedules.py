@@ -277,7 +277,7 @@ def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[Missi
             )
         elif not noted.cron_runs:
             yield MissingSchedule(
-                "Cron has not taken a backup yet.",
+                "Cron has not completed a run yet.",
                 Command.shell("crontab -e")
                 + f"\nAdd this line there, unless it is there already:\n    {noted.cron_line}",
             )

@@ -280,8 +280,9 @@ class OwnMembers:
         return None
 
     def report_restore(self, run: RepairRun) -> None:
-        """Show the finished restore, and note how to write back its exported v2 keys."""
+        """Show the finished restore, and note what is left: its v2 keys, and a new backup."""
         from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.state.lost_site import backup_task
 
         cluster = self.goal.cluster
         run.user.show_restored(cluster)
@@ -291,6 +292,8 @@ class OwnMembers:
         if completed and completed.v2_before:
             importing = Command("kv import {} --api v2", completed.v2_before)
             run.report.afterwards.append(Remedy("To write back the v2 keys:", importing))
+        if saving := backup_task(cluster):
+            run.report.afterwards.append(saving)
 
     async def change_for(self, repair: Repair, run: RepairRun, files: AsyncExitStack) -> Change:
         """Return the `Change` that makes a repair: a recovery, a restore, or any other cure.

@@ -216,18 +216,22 @@ async def warn_of_other_cas(
         tell(Remedy("  If that one was lost, restore it with its CAs:", Command("destroy"), again))
 
 
+def backup_task(cluster: SelectedCluster) -> Remedy:
+    """Ask for a backup after a restore or recovery, if this cluster takes regular ones."""
+    if is_rehearsal(cluster) or not expects_backups(cluster.wanted, StateFolder(cluster.state)):
+        return Remedy()
+    return Remedy("Take a backup, so that the store has the restored data:", Command("backup save"))
+
+
 def closing_advice(cluster: SelectedCluster) -> Remedy:
     """Say what the stores need after a restore."""
     if is_rehearsal(cluster):
         return Remedy(
             "This is a rehearsal: the stores were only read. To end it:", Command("destroy")
         )
-    if not expects_backups(cluster.wanted, StateFolder(cluster.state)):
-        return Remedy()
-    saving = Remedy(
-        "Take a backup, so that the store has the restored data:", Command("backup save")
-    )
-    if not any(each.may_run for each in StateFolder(cluster.state).read(FORMER)[-1:]):
+    saving = backup_task(cluster)
+    old_one_may_run = any(each.may_run for each in StateFolder(cluster.state).read(FORMER)[-1:])
+    if not (saving and old_one_may_run):
         return saving
     return Remedy(
         "! The old cluster was not seen, so its backups do not expire.", FORK_ADVICE, saving
