@@ -172,7 +172,9 @@ def test_member_replace_stops_old_members_of_a_cluster_with_passwords(
     if back == LOST:
         let_the_old_cluster_write(cluster, "http")
         assert "--member etcd-0" in cluster.run("member", "replace", "etcd-1", "--yes", code=3).err
-        cluster.run("repair", "--yes", "--member", "etcd-0")
+        repaired = cluster.run("repair", "--yes", "--member", "etcd-0")
+        # With a token of the old cluster, the recovered one would not answer.
+        assert "without a backup" not in repaired.out + repaired.err
         cluster.run("apply", "--yes")  # only this sets the passwords again after a recovery
         require_healthy(cluster)
         return

@@ -170,11 +170,11 @@ async def statuses_of(
         if name not in listening:
             return SILENT
         # A login at the old cluster would replace the token that this cluster knows.
-        apart = connection.user and name in connection.avoided
-        if apart and (
-            former := await former_cluster_at(connection.endpoints[name], connection, within)
-        ):
-            return former
+        if connection.user and name in connection.avoided:
+            former = await former_cluster_at(connection.endpoints[name], connection, within)
+            connection.log_in_apart(name, apart=former is not None)
+            if former:
+                return former
         if once_it_follows:
             return await status_then_read(connection, name, within)
         return await status_at(connection.endpoints[name], name, connection, within)
