@@ -119,7 +119,7 @@ class ClusterConnection:
         self.peer_urls: dict[str, str] = {}  # by client URL, as the members' hosts show them
         self.reroute: Reroute | None = None
         self._client: CoreClient | None = None
-        self._others: list[CoreClient] = []  # replaced, or with their own login; closed last
+        self._others: list[CoreClient] = []  # replaced, or with their own login; may be in use
 
     def log_in_as(self, user: str, password: Password) -> None:
         """For clusters with etcd's auth enabled. Applies to the next client."""

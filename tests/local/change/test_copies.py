@@ -160,8 +160,8 @@ def test_an_interrupted_restore_has_no_consent_for_later_writes(cluster, still_r
     assert value_at(cluster, 0, "later") == b"write"
 
 
-@only_long
-def test_the_only_copy_is_not_removed_because_the_cluster_file_lacks_it(cluster):
+def stop_with_older_majority(cluster):
+    """Leave all members down, and a write only on etcd-0. Return the folder of the members."""
     members, images = cluster.state / "members", cluster.path / "images"
     cluster.run("down", "--yes")
     shutil.copytree(members, images, symlinks=True)
@@ -171,6 +171,13 @@ def test_the_only_copy_is_not_removed_because_the_cluster_file_lacks_it(cluster)
     for name in LOST:
         shutil.rmtree(members / name)
         (images / name).rename(members / name)
+    return members
+
+
+@only_long
+def test_the_only_copy_is_not_removed_because_the_cluster_file_lacks_it(cluster):
+    members = stop_with_older_majority(cluster)
+    for name in LOST:
         subprocess.run(
             ["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', members / name / "run"], check=True
         )
@@ -180,17 +187,8 @@ def test_the_only_copy_is_not_removed_because_the_cluster_file_lacks_it(cluster)
     assert "CLU-002" in said and "--member etcd-0" in said
 
 
-@only_long
 def test_a_named_ancestor_that_must_rejoin_is_refused_before_any_change(cluster):
-    members, images = cluster.state / "members", cluster.path / "images"
-    cluster.run("down", "--yes")
-    shutil.copytree(members, images, symlinks=True)
-    cluster.run("up")
-    cluster.run("kv", "put", "first", "history")
-    cluster.run("down", "--yes")
-    for name in LOST:
-        shutil.rmtree(members / name)
-        (images / name).rename(members / name)
+    members = stop_with_older_majority(cluster)
     alone = (members / "etcd-2/run").read_text().replace("--name=", "--force-new-cluster --name=")
     subprocess.run(["sh", "-c", 'sh -c "$0" >/dev/null 2>&1 &', alone], check=True)
     put = ("ctl", "--", "--endpoints", url_of(cluster, 2), "put", "second", "history")
