@@ -208,9 +208,14 @@ def note_cron_line(state: StateFolder, line: str) -> None:
     )
 
 
+def note_scheduled_start(state: StateFolder) -> None:
+    """Record that cron has the printed line, so that this run does not report it as missing."""
+    state.amend(SCHEDULES, lambda noted: replace(noted, cron_runs=bool(noted.cron_line)))
+
+
 def note_scheduled_run(state: StateFolder, kind: JobKind = JobKind.UPKEEP) -> None:
     """Record that a timer has completed a run. A backup counts only for the timer of backups."""
-    state.amend(SCHEDULES, lambda noted: replace(noted, cron_runs=bool(noted.cron_line)))
+    note_scheduled_start(state)
     job = own_timer(state) or cron_job(state.read(SCHEDULES).cron_line)
     if job is not None and job.kind is not kind:
         job = None

@@ -252,6 +252,23 @@ def test_a_line_for_cron_is_read_back(schedule):
     assert (job.schedule, job.program, job.file, job.state) == (schedule, "/x", "/1% a", "/it's")
 
 
+def test_the_first_run_of_cron_does_not_report_that_cron_has_not_run(prod, monkeypatch):
+    prod.write(more=f"backup: {{store: {prod.folder}/store, schedule: hourly}}")
+    prod.must("upkeep install --cron")
+    missing = []
+
+    async def diagnose(cluster):
+        missing.append(len([*schedules.missing_schedules(cluster.wanted, cluster.state)]))
+        # If this run were killed now, it would not count as completed.
+        assert "never completed a run" in prod.findings(hours=4)[0].what
+        return TaskResult(Task.DOCTOR, Outcome.DONE, "done")
+
+    monkeypatch.setitem(maintenance.WORK, Task.DOCTOR, diagnose)
+    prod.must("upkeep run")
+    prod.must("upkeep run --scheduled")
+    assert missing == [1, 0]
+
+
 def test_a_typo_that_status_passes_over_is_an_error_of_the_timer(prod):
     prod.must("upkeep install")
     prod.write("typo: 1")

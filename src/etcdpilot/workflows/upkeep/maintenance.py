@@ -34,7 +34,7 @@ from etcdpilot.model.units import plural
 from etcdpilot.planning.commands.maintenance import WEEKLY, due_tasks, intervals
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
-from etcdpilot.state.schedules import note_scheduled_run
+from etcdpilot.state.schedules import note_scheduled_run, note_scheduled_start
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -316,6 +316,8 @@ async def run_alone(
     with only_run(state) as alone:
         if alone:
             trim_logs(cluster)
+            if scheduled:
+                note_scheduled_start(state)
             await run(cluster, only, show)
             if scheduled:
                 note_scheduled_run(state)
