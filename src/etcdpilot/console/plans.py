@@ -162,7 +162,18 @@ def changed_options_in(diff: str) -> Iterator[str]:
     for name, values in values_by_name.items():
         known, old, new = option(name), values.get("-"), values.get("+")
         if known is not None and not (known.owned or known.bootstrap) and old != new:
-            yield f"{name}: {option_value(known, old)} → {option_value(known, new)}"
+            yield f"{name}: {change_of_value(known, old, new)}"
+
+
+def change_of_value(known: Option, old: str | None, new: str | None) -> str:
+    """Word two values of an option so that they differ. None stands for an option that is not set.
+
+    A value can be the default, and two sizes can be rounded to the same text.
+    """
+    before, after = option_value(known, old), option_value(known, new)
+    if before == after:
+        before, after = ("not set" if each is None else clean(each) or '""' for each in (old, new))
+    return f"{before} → {after}"
 
 
 OPTION_LINE = re.compile(

@@ -123,6 +123,13 @@ def plan_for(*steps: Step, before: str = "", after: str = "") -> Plan:
     [
         ("ETCD_A=1\n", 'ETCD_QUOTA_BACKEND_BYTES="4294967296"\n', "2 GiB → 4 GiB"),
         ("  --election-timeout=200\n", "  --election-timeout=1000 \\\n", "200 ms → 1000 ms"),
+        ("ETCD_A=1\n", "ETCD_AUTO_COMPACTION_MODE=periodic\n", "not set → periodic"),
+        ("ETCD_AUTO_COMPACTION_MODE=periodic\n", "ETCD_A=1\n", "periodic → not set"),
+        (
+            "--quota-backend-bytes=4294967296\n",
+            "--quota-backend-bytes=4300000000\n",
+            "4294967296 → 4300000000",
+        ),
     ],
 )
 def test_a_plan_shows_changed_options_and_with_diff_the_whole_file(
