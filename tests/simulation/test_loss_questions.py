@@ -45,6 +45,21 @@ def test_the_question_of_repair_names_the_missing_data_and_the_copies(begin, in_
     assert survivor["revision"] > backup["revision"] and backup["age_seconds"] > 0
 
 
+def test_the_restore_of_an_older_backup_lists_the_newest_one(begin):
+    user, names = begin(tls="off"), []
+
+    def listed_backups(name):
+        loss = json.loads(user.type(f"restore {name} --dry-run -o json").out)["loss"]
+        return [each["name"] for each in loss["copies"] if each["kind"] == "backup"]
+
+    for _ in range(3):
+        after(user, Action("write"), Action("backup save"))
+        names += listed_backups("latest")
+    oldest, _, newest = names
+    assert listed_backups(oldest) == [oldest, newest]
+    assert "the last of 2 newer backups" in user.type(f"restore {oldest}").text
+
+
 def test_a_comparison_that_takes_too_long_is_left_to_a_command(begin, monkeypatch):
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
     monkeypatch.setattr(key_counts, "BEST_BYTES_PER_SECOND", 1)

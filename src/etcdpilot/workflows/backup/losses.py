@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from itertools import permutations
 from pathlib import Path
 
+from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_tables
@@ -141,6 +142,33 @@ async def loss_by_restore(
     offer_command = restore_command_for(lost) if is_in_doubt else None
     report = await survey.report(source.name, pairs, offer_command)
     return replace(report, open_ended=serving)
+
+
+def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
+    """Add the store's newest backup and its recorded changes, if they go beyond the used copy.
+
+    A backup of this store is compared by its place in the cluster's history, and any other copy by
+    its revision.
+    """
+    revision = loss.copy(loss.used).revision or 0
+    backups = newest.stored.sound
+    names = [backup.name for backup in backups]
+    is_stored = loss.used in names
+    if is_stored:
+        newer = backups[names.index(loss.used) + 1 :]
+    else:
+        newer = [backup for backup in backups if backup.revision > revision]
+    rows = []
+    if newer:
+        last = newer[-1]
+        note = "newer" if len(newer) == 1 else f"the last of {len(newer)} newer backups"
+        row = ListedCopy(last.name, CopyOrigin.BACKUP, last.revision, last.taken_at, last.keys)
+        rows.append(replace(row, note=note, reference=last.name))
+    end = newest.recorded
+    if end and newest.recording_is_newer and (is_stored or end.last > revision):
+        rows.append(ListedCopy(RECORDED, CopyOrigin.BACKUP, end.last, end.until, note="newer"))
+    listed = {copy.name for copy in loss.copies}
+    return replace(loss, copies=(*loss.copies, *(row for row in rows if row.name not in listed)))
 
 
 def accepting_writes(survey: LossSurvey) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from pathlib import Path
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
+from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
@@ -38,7 +39,7 @@ from etcdpilot.state.restores import (
 )
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.backup import restore_plans
-from etcdpilot.workflows.backup.losses import loss_by_restore
+from etcdpilot.workflows.backup.losses import loss_by_restore, with_newer_backups
 from etcdpilot.workflows.backup.restore_checks import RESTORE, require_newest, wrong_cas_refusal
 from etcdpilot.workflows.backup.restore_plans import (
     RestoreOptions,
@@ -119,9 +120,10 @@ class SnapshotRestore:
     ) -> Plan:
         """Return the plan with a refusal if the store shows that the cluster would get wrong CAs.
 
-        It gets a warning if the store cannot be read, or if another store was named and the
-        cluster's own have newer data. Also note in the restore whether a store was missed, and up
-        to which revision the store has the timeline that this restore leaves.
+        Its list of copies gets the store's newer data. It gets a warning if the store cannot be
+        read, or if another store was named and the cluster's own have newer data. Also note in the
+        restore whether a store was missed, and up to which revision the store has the timeline
+        that this restore leaves.
         """
         assert self.restore is not None
         wanted, root = context.wanted, context.state.root
@@ -131,11 +133,13 @@ class SnapshotRestore:
         try:
             async with store_deadline(seconds, waits=not is_file):
                 store = store_of(wanted, root, self.options.store)
-                stored, _ = await chains_in(store, wanted.name, root).judged()
+                stored, chains = await chains_in(store, wanted.name, root).judged()
         except (EtcdpilotError, TimeoutError) as error:
             self.restore = replace(self.restore, missed_store=isinstance(error, EtcdpilotError))
-            warning = "The backup store cannot be read, so it is unknown whether it has newer CAs."
+            warning = "The backup store cannot be read. It may have newer backups, or newer CAs."
             return replace(plan, warnings=(*plan.warnings, warning))
+        if plan.loss is not None:
+            plan = replace(plan, loss=with_newer_backups(plan.loss, NewestData.of(stored, chains)))
         if self.options.store is not None:  # the stores that it leaves out may have more
             in_own_stores = await backups_in_own_stores(context, store.url)
             if in_own_stores is not None:
