@@ -15,6 +15,7 @@ def test_a_slow_start_counts_as_silence_and_the_line_names_the_work(monkeypatch,
     lines, display = Queue(), ProgressDisplay()
     display(transfer and DownloadProgress(transfer, 1, 2))
     monkeypatch.setattr(heartbeat, "DISPLAY", display)
+    monkeypatch.setattr(heartbeat.Terminal, "is_asking", False)
     monkeypatch.setattr(heartbeat, "SILENT_SECONDS", 1000)
     monkeypatch.setattr(heartbeat.click, "echo", lambda line, err: lines.put(line))
     with heartbeat.Heartbeat().beating(time.monotonic() - 1000, err=False):

@@ -292,7 +292,7 @@ def test_a_timer_that_has_only_lacked_its_file_is_not_overdue(prod):
 
 @pytest.mark.parametrize("options", ["", "--cron"])
 def test_only_a_new_or_changed_notify_is_tested(prod, options):
-    for notify in (prod.notify, prod.notify.replace("-a", "-ai")):
+    for notify in (prod.notify, prod.notify.replace("tee -a", "tee -ai")):
         prod.write(notify)
         for events in (["test"], []):
             prod.must(f"upkeep install {options}")
