@@ -114,6 +114,15 @@ def test_the_report_shows_the_measurements_of_each_host():
     assert "good enough for a small load" in text
 
 
+def test_a_report_with_findings_ends_by_saying_whether_the_hosts_pass():
+    def verdict(link):
+        findings = host_findings(HOSTS, (link,), (), Load.SMALL)
+        return hosts_text(HostReport(Load.SMALL, HOSTS, (link,), findings)).splitlines()[-1]
+
+    assert verdict(replace(LINKS[0], ports_checked=False)).startswith("! The hosts pass")
+    assert "do not pass" in verdict(replace(LINKS[0], blocked=((2380, "No route to host"),)))
+
+
 def test_the_report_says_once_what_several_hosts_share_and_keeps_what_differs():
     hosts = tuple(replace(host, writes=(0.02 + n / 100,) * 100) for n, host in enumerate(HOSTS))
     closed = replace(LINKS[0], blocked=((2380, "No route to host"),))

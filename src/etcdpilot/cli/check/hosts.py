@@ -76,9 +76,16 @@ def as_text(report: HostReport) -> str:
         parts += map(finding_text, group.consequences)
     if report.findings:
         parts.append(more_about([report.findings[0].rule]))
-    else:
-        parts.append(f"{mark(True)} The hosts are good enough for a {report.load.value} load.")
-    return "\n\n".join(parts)
+    return "\n\n".join([*parts, verdict_text(report)])
+
+
+def verdict_text(report: HostReport) -> str:
+    """Say whether the hosts pass, as the exit code does."""
+    if report.is_bad:
+        return f"{mark(False)} The hosts do not pass this check. Correct the errors above."
+    if report.findings:
+        return "! The hosts pass this check, but read the findings above."
+    return f"{mark(True)} The hosts are good enough for a {report.load.value} load."
 
 
 def host_row(host: HostCheck) -> tuple[str, ...]:
