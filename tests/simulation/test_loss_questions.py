@@ -107,3 +107,12 @@ def test_a_history_can_be_chosen_although_clients_never_stop_writing(begin, monk
     assert (result.code, len(screens)) == (0, 2), result.text
     assert "you are asked again" in screens[0] and "also covers" not in screens[0]
     assert "also covers the loss of all writes" in screens[1]
+
+
+def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkeypatch):
+    monkeypatch.setattr("etcdpilot.workflows.state.lost_site.expects_backups", lambda *_: True)
+    user = after(begin(tls="off"), Action("backup save"), Action("write"))
+    user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
+    text = user.type("restore latest").text
+    parts = ["is restored and verified", "Writes were given up", "Still to do", "backup save"]
+    assert re.findall("|".join(parts), text) == parts, text

@@ -50,7 +50,10 @@ from etcdpilot.model.inputs import BACKUP_MANIFEST
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.units import plural, time_text
 
-ABANDONED = "It is from before an earlier restore, and may have changes which that one has undone."
+ABANDONED = (
+    "It is from before an earlier restore or rebuild, so it lacks all writes since then, and may "
+    "have some that were given up."
+)
 WITHOUT_CHECKSUM = (
     "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "
     "may be only in the WAL."

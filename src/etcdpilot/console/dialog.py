@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar
 
 import click
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 # Returns if the user agrees, and raises Refused otherwise.
 Question = Callable[["ClusterContext", "Plan"], None]
+WAYS_BACK = "etcdpilot.ways_back"  # in `Context.meta`: each text, and whether it is for stderr
 
 
 @dataclass
@@ -73,19 +75,19 @@ class Terminal:
                 self.progress.show(event)
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        """Print the commands that bring back given-up writes, after all output but an error."""
+        """Keep the commands that bring back given-up writes for the end of the output.
+
+        They are printed by `print_ways_back`, at the latest when the command ends or fails.
+        """
         from etcdpilot.console.way_back import way_back_document, way_back_text
 
         text = "\n" + way_back_text(ways)
         if self.format is Format.EVENTS:
             entries = [way_back_document(each) for each in ways]
             text = documents.line({"event": "way-back", "way_back": entries})
-
-        def show() -> None:
-            with ignoring_closed_output():
-                click.echo(text, err=self.format is Format.NOTHING)
-
-        click.get_current_context().find_root().call_on_close(show)
+        root = click.get_current_context().find_root()
+        root.meta.setdefault(WAYS_BACK, []).append((text, self.format is Format.NOTHING))
+        root.call_on_close(partial(print_ways_back, root))
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """End a stage of the change, and remember the error if it has left the cluster unhealthy.
@@ -94,6 +96,16 @@ class Terminal:
         """
         click.get_current_context().obj["unhealthy"] = unhealthy
         self.progress = plans.ProgressPrinter()  # the plan of a further stage replaces no other
+
+
+def print_ways_back(ctx: click.Context) -> None:
+    """Print the ways back that this command has not printed yet, the newest first."""
+    waiting = ctx.meta.get(WAYS_BACK, [])
+    while waiting:
+        text, is_for_stderr = waiting[-1]
+        with ignoring_closed_output():
+            click.echo(text, err=is_for_stderr)
+        waiting.pop()
 
 
 async def wait_for_answer(question: Callable[[], None]) -> None:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.copy_table import USED, CopyRow, copy_table
 from etcdpilot.console.dialog import Terminal
@@ -17,7 +16,13 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import together
 from etcdpilot.console.losses import cause_lines
 from etcdpilot.console.options import MEANT
-from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, after_text, confirm_restore
+from etcdpilot.console.restores import (
+    CONFIRMED,
+    KEEP_REVISIONS,
+    LOST,
+    confirm_restore,
+    print_ending,
+)
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.reports.survivors import Survivor
 
@@ -77,9 +82,7 @@ def recover_cluster(
     if call.prints_text:
         from etcdpilot.workflows.state.lost_site import backup_task
 
-        say(after_text(cluster.wanted, completed_restore(cluster.state)))
-        if saving := backup_task(cluster):
-            say(saving)
+        print_ending(cluster.wanted, completed_restore(cluster.state), backup_task(cluster))
 
 
 def survivors_text(collector: SurvivorCollector, used: Survivor | None) -> str:

@@ -16,7 +16,7 @@ from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.dialog import Terminal, confirm
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
-from etcdpilot.console.restores import after_text, backup_text, confirm_restore
+from etcdpilot.console.restores import backup_text, confirm_restore, print_ending
 from etcdpilot.console.state_copies import believes, given_keys
 from etcdpilot.console.text import clean
 from etcdpilot.console.way_back import way_back_document, way_back_text
@@ -150,9 +150,8 @@ class RestoreRun:
             self.moment = replace(interrupted.moment, revision=interrupted.revision)
             asyncio.run(self.open_and_restore(continues=True))
         if self.call.prints_text:
-            say(after_text(cluster.wanted, restore.completed_restore(cluster.state)))
-            if advice := lost_site.closing_advice(cluster):
-                say(advice)
+            completed = restore.completed_restore(cluster.state)
+            print_ending(cluster.wanted, completed, lost_site.closing_advice(cluster))
 
     def print_nothing_to_do(self, cluster: SelectedCluster, last: Restore) -> None:
         """Say that the last restore is complete, and how to undo it if that was never shown."""

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.dialog import Question, confirm, confirm_name
+from etcdpilot.console.advice import say
+from etcdpilot.console.dialog import Question, confirm, confirm_name, print_ways_back
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -15,6 +16,7 @@ from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
 from etcdpilot.model.units import briefly, plural
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from datetime import datetime
 
     from etcdpilot.libs.snapshot.values import Manifest
@@ -99,17 +101,35 @@ def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutc
     return RestoreOutcome(f"{wanted.name} is {verdict}.", losses, kept, tasks)
 
 
+def print_ending(wanted: ClusterSpec, restore: Restore | None, last_task: Remedy) -> None:
+    """Print how a restore has ended, then its way back, and last what the user must still do."""
+    outcome = restore_outcome(wanted, restore)
+    say(result_text(wanted, outcome))
+    print_ways_back(click.get_current_context())
+    say("\n" + tasks_text([task for task in (*outcome.tasks, last_task) if task]))
+
+
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     """Say how a restore has ended, where the old data is, and what the user must do now."""
     outcome = restore_outcome(wanted, restore)
+    return f"{result_text(wanted, outcome)}\n{tasks_text(outcome.tasks)}"
+
+
+def result_text(wanted: ClusterSpec, outcome: RestoreOutcome) -> str:
+    """Give the verdict of a restore, the places of the old data, and the losses."""
     lines = ["", outcome.verdict]
     if outcome.kept:
         where = "in these volumes" if wanted.pods else "on the hosts"
         lines.append(f"The data from before was kept {where}:")
         lines += [f"    {member}: {clean(path)}" for member, path in outcome.kept]
     lines += [wrapped("! ", clean(loss)) for loss in outcome.losses]
-    lines += [wrapped("", task) for task in outcome.tasks]
     return "\n".join(lines)
+
+
+def tasks_text(tasks: Sequence[Remedy]) -> str:
+    """List tasks below their heading. Return "" if there are none."""
+    lines = [wrapped("- ", task).replace("- ! ", "- ", 1) for task in tasks]
+    return "\n".join(["Still to do:", *lines]) if lines else ""
 
 
 def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Remedy]:

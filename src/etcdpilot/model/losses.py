@@ -16,7 +16,7 @@ from etcdpilot.model.units import briefly, plural, time_text
 MOST_KEPT_ROWS = 6
 SHOWN_BACKUPS = 6  # in the table of a recovery
 KEYLESS = "Users, roles, leases and v2 keys were not compared."
-COPY_COLUMNS = ("copy", "kind", "age", "revision", "")
+COPY_COLUMNS = ("copy", "kind", "age", "revision", "note")
 
 
 class DataTrouble(Enum):

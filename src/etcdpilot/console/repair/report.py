@@ -1,6 +1,6 @@
 """Shows what a repair has found and changed."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from enum import Enum
 from typing import Any
@@ -9,7 +9,7 @@ from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.losses import loss_document
-from etcdpilot.console.restores import RestoreOutcome
+from etcdpilot.console.restores import RestoreOutcome, tasks_text
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command, Remedy
@@ -132,12 +132,6 @@ def tasks_left(report: RepairReport, restored: RestoreOutcome | None) -> list[Re
     if report.error is None:
         tasks += report.unfinished
     return [*dict.fromkeys(tasks)]
-
-
-def tasks_text(tasks: Sequence[Remedy]) -> str:
-    """List tasks below their heading. Return "" if there are none."""
-    lines = [wrapped("- ", task).replace("- ! ", "- ", 1) for task in tasks]
-    return "\n".join(["Still to do:", *lines]) if lines else ""
 
 
 def report_document(report: RepairReport) -> dict[str, Any]:

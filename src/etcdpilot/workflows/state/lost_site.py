@@ -220,7 +220,7 @@ def backup_task(cluster: SelectedCluster) -> Remedy:
     """Ask for a backup after a restore or recovery, if this cluster takes regular ones."""
     if is_rehearsal(cluster) or not expects_backups(cluster.wanted, StateFolder(cluster.state)):
         return Remedy()
-    return Remedy("Take a backup, so that the store has the restored data:", Command("backup save"))
+    return Remedy("If this is the data that you want, take a backup of it:", Command("backup save"))
 
 
 def closing_advice(cluster: SelectedCluster) -> Remedy:
