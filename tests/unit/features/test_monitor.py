@@ -144,6 +144,17 @@ def test_the_certificate_for_prometheus_is_in_a_directory_that_it_can_read(
     assert client_certificate.usual_place(chosen, None) == (tmp_path / "state/prometheus", None)
 
 
+@pytest.mark.parametrize(("has_user", "group"), [(True, "prometheus"), (False, "GROUP")])
+def test_the_advice_to_move_the_certificate_also_renews_the_scrape_jobs(
+    tmp_path, monkeypatch, has_user, group
+):
+    chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(member(0)), tmp_path / "state", ())
+    monkeypatch.setattr(client_certificate, "is_user", lambda name: has_user)
+    files = ClientFiles(key=str(chosen.state / "prometheus/prometheus.key"))
+    install, _, scrape = map(str, client_certificate.access_warning(chosen, files).commands)
+    assert f" -g {group} " in install and scrape.endswith("> etcd-scrape.yml")
+
+
 # Alerts
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from etcdpilot.features.monitor.scrape_config import ClientFiles
 from etcdpilot.files.atomic_writes import Owner, find_owner
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
 from etcdpilot.observing.certificates.client_files import look_at_client
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.planning.checks.certificates import is_running_out
@@ -85,11 +85,15 @@ def access_warning(chosen: SelectedCluster, files: ClientFiles) -> Advice:
     if chosen.wanted.tls.issuer.copies_operator:
         return f"{private} Get one for Prometheus from your CA, and correct the paths."
     usual = HOME / f"etcd-{chosen.wanted.name}"
+    group = NAME if is_user(NAME) else Placeholder("GROUP")
+    scrape = Command("monitor scrape --in-place", again=True).option("--certificates", usual)
     return Remedy(
         f"{private} For Prometheus on another machine, copy its files, and correct the paths. For one on this machine:",
-        Command.shell("sudo install -d -m 2750 -o {} -g {} {}", os.geteuid(), NAME, usual),
+        Command.shell("sudo install -d -m 2750 -o {} -g {} {}", os.geteuid(), group, usual),
         Command("pki forget {}", NAME).option("--out", directory),
-        Command("monitor scrape --in-place", again=True).option("--certificates", usual),
+        scrape.plus("> etcd-scrape.yml"),
+        "Then give Prometheus that file in place of this output, which has the old paths.",
+        "" if group == NAME else f"There is no user {NAME} here: GROUP is the group that runs it.",
     )
 
 

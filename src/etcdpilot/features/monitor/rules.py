@@ -184,7 +184,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         f"{of.recorded(WORKING)} == 0",
         2 * MINUTE,
         WARNING,
-        "{{ $labels.member }} is down.",
+        "{{ $labels.member }} is down, or has no leader.",
         "It does not answer, or has no connection to the other members. If its machine is gone for good: "
         f"{cluster.line(Command('member replace {}', member))}. If it was removed, write the configuration of "
         f"Prometheus again: {cluster.line(Command('monitor scrape'))}",

@@ -154,7 +154,7 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
     troubles += unfinished_work("contents", saved.lacks, Command("backup save"), wanted)
     if wanted.backup is not None and wanted.backup.keep is not None:
         pruned = await prune_both(store, wanted, wanted.backup.keep, cluster.root, delete=True)
-        text += f"; {len(pruned.gone)} old ones deleted" if pruned.gone else ""
+        text += f"; {plural(len(pruned.gone), 'old one')} deleted" if pruned.gone else ""
         warnings += pruned.warnings
         reasons = (*pruned.warnings, *(pruned.copy.warnings if pruned.copy else ()))
         troubles += unfinished_work("retention", reasons, Command("backup prune"), wanted)
