@@ -15,7 +15,7 @@ from etcdpilot.model.reports.pruned_copies import (
 )
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.starts.kept_layout import BY_HAND, OLD_NAME
+from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, OLD_NAME, reason_in_name
 from etcdpilot.workflows.backup.prune_copies import CopyPruner
 from etcdpilot.workflows.context.copy_sites import CopySite
 
@@ -47,6 +47,8 @@ def test_an_answer_covers_only_the_loss_that_was_shown():
         (judged(None, problem="it has no database"), False),
         (judged(1, reason=BY_HAND), False),
         (judged(1, "/etcd.old", reason=BY_HAND), True),
+        (judged(1, "/etcd.shop-20270102T105909Z", reason=BY_DESTROY), True),
+        (judged(None, problem="it has no database", reason=BY_DESTROY), True),
         (judged(0, "/etcd.old", reason=BY_HAND), False),
     ],
 )
@@ -58,3 +60,8 @@ def test_what_may_be_anything_needs_its_name(copy, needs_name):
 def test_only_whole_words_make_an_old_name():
     endings = ("-backend", "-gold", ".backup", "_old2", ".20240101")
     assert list(filter(OLD_NAME.fullmatch, endings)) == [".backup", "_old2", ".20240101"]
+
+
+def test_the_name_of_a_copy_tells_what_has_renamed_it():
+    names = ("etcd.shop-20270102T105909Z", "etcd.aside-20270102T105909Z", "etcd.bak-20270102")
+    assert list(map(reason_in_name, names)) == [BY_DESTROY, "repair", BY_HAND]

@@ -16,12 +16,14 @@ OLD_NAME = re.compile(rf"[._-](.*((?<![a-z])({OLD_WORDS})(?![a-z])|\d{{6}}).*)|~
 WORKING_FILE = re.compile(r"db\.tmp.*|tmp\d+|.*\.(wal|tmp|snap|snap\.db|part|wal\.broken)")
 PAGE = 4096  # a snapshot has 32 bytes more: it is somebody's backup, and no kept copy
 SET_ASIDE, BY_HAND = "set aside by etcdpilot", "renamed or copied by hand"
+BY_DESTROY = "renamed by destroy, or by hand"  # NAME-TIME is also a suffix that a person may choose
 REASONS = (
     (r"-rescued$", "deleted files of a running member"),
     (r"^member\.kept-", "copied before a start"),
     (r"\.aside-\d{8}T\d{6}(\.\d{6})?Z", "repair"),
     (r"aside-\d", SET_ASIDE),
     (r"^etcd-(old|backup)-\d{10}$", "set aside by k3s or RKE2"),
+    (r"\.[\w-]+-\d{8}T\d{6}Z$", BY_DESTROY),
 )
 
 

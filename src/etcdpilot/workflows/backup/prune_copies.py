@@ -36,7 +36,7 @@ from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.starts.data_copies import v2_keys_of_copy
-from etcdpilot.observing.starts.kept_layout import BY_HAND, is_below
+from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, is_below
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import ABOUT_STATE, Journal
 from etcdpilot.state.lock import user
@@ -130,10 +130,11 @@ class CopyPruner:
         Data that we have set aside, and that is known to be damaged, needs no comparison.
         """
         copy, site = judged.copy, self.site_of(judged.copy)
+        may_be_foreign = copy.reason in (BY_HAND, BY_DESTROY)
         if isinstance(judged.counts, Unknown):
-            return copy.reason == BY_HAND or not copy.problem
+            return may_be_foreign or not copy.problem
         is_beside = site and site.access.sees_machine and not is_below(copy.path, site.place.data)
-        return bool(copy.reason == BY_HAND and is_beside and judged.counts.value.lost)
+        return bool(may_be_foreign and is_beside and judged.counts.value.lost)
 
     def is_source(self, copy: KeptCopy, restore: Restore) -> bool:
         """A copy inside the data directory has moved with it, and is known by its last name."""
