@@ -1,5 +1,7 @@
 """Rare orders of events in the life of a store, judged by the model of `lab/generators/stores`."""
 
+import re
+
 import pytest
 
 from lab.generators.stores import events, forks, losses, older_data, outages, readers, routine
@@ -165,6 +167,21 @@ def test_a_plain_rehearsal_hides_no_later_backup(life):
     routine.save(life)
     lose_hosts_and_state(life)
     restore_latest(life)
+
+
+def test_the_questions_tell_a_rehearsal_from_production(life):
+    def cluster_in_question(line):
+        screen = " ".join(life.run(line).err.split())
+        return re.search(r"(the cluster|the rehearsal of) prod on (\S+\w)", screen).groups()
+
+    with forks.at_spare_site(life) as production:
+        assert forks.restore_beside(life, production, "--rehearse")
+        what, spare_host = cluster_in_question("destroy")
+        assert what == "the rehearsal of"
+        life.must("destroy --yes-i-mean prod")
+        assert cluster_in_question("restore latest --rehearse") == (what, spare_host)
+    what, host = cluster_in_question("destroy")
+    assert what == "the cluster" and host != spare_host
 
 
 def test_no_command_of_a_rehearsed_cluster_writes_to_a_store(life):

@@ -11,7 +11,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, select_cluster
-from etcdpilot.console.dialog import Terminal, confirm_name
+from etcdpilot.console.dialog import Terminal, cluster_and_place, confirm_name
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
@@ -168,13 +168,13 @@ def confirm(context: ClusterContext, meant: str | None) -> None:
     name = context.wanted.name
     refused = f"{name} was not destroyed. Nothing was changed."
     why = "This must be confirmed with the name of the cluster."
-    members = context.wanted.members
+    members, cluster = context.wanted.members, cluster_and_place(context)
     question = (
-        f"This stops the cluster {name}, with all its members ({len(members)}), and frees their hosts. The "
+        f"This stops {cluster}, with all its members ({len(members)}), and frees their hosts. The "
         "data is kept under another name."
     )
     if context.wanted.pods is not None:
-        question = f"This stops the cluster {name}, and deletes its pods and Services. Its volumes are kept."
+        question = f"This stops {cluster}, and deletes its pods and Services. Its volumes are kept."
     elif context.state.identity() is None:
         hosts = listed(tuple(member.host for member in members))
         question = f"This removes etcd of the cluster {name} from {hosts}. Members on other hosts keep running."

@@ -11,7 +11,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, require_no_member, select_cluster
-from etcdpilot.console.dialog import Terminal, confirm_name
+from etcdpilot.console.dialog import Terminal, cluster_and_place, confirm_name
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import MEANT
@@ -62,7 +62,5 @@ def confirm_stop(context: ClusterContext, meant: str | None) -> None:
     name = context.wanted.name
     refused = f"{name} was not stopped."
     why = "Stopping a cluster that others may use must be confirmed with its name."
-    count = len(context.wanted.members)
-    where = f"in {count} pods" if context.wanted.pods else f"on {count} hosts"
-    question = f"This stops {name} {where}."
+    question = f"This stops {cluster_and_place(context)}."
     confirm_name(context, meant, question=question, refused=refused, why=why)

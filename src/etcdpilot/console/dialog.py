@@ -18,6 +18,7 @@ from etcdpilot.console.invocation import Format, wants_details
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.context.prompts import ask_in_own_thread
 
 if TYPE_CHECKING:
@@ -181,6 +182,21 @@ def whereabouts(context: ClusterContext) -> str:
     return used and f" in the context {clean(used)}"
 
 
+def cluster_and_place(context: ClusterContext) -> str:
+    """Name the cluster with its hosts or its namespace, for a question.
+
+    A rehearsal has the name of production, so the name alone does not tell them apart.
+    """
+    from etcdpilot.workflows.state.lost_site import is_rehearsed
+
+    wanted = context.wanted
+    what = "the rehearsal of" if is_rehearsed(wanted, context.state) else "the cluster"
+    if wanted.pods is not None:
+        return clean(f"{what} {wanted.name} in the namespace {wanted.pods.namespace}")
+    hosts = tuple(dict.fromkeys(member.host for member in wanted.members))
+    return clean(f"{what} {wanted.name} on {listed(hosts)}")
+
+
 def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
     """Return the usual question, which asks whether to carry out a plan unless `yes` is set.
 
@@ -231,7 +247,7 @@ def confirm_name(
     """Have the user confirm with the cluster's name, typed or passed as --yes-i-mean (`meant`).
 
     If only one `host` is changed, its address confirms. Otherwise raise Refused with the texts
-    `refused` and `why`.
+    `refused`, `question` and `why`.
     """
     name, what = context.wanted.name, "the name of the cluster"
     if host:
@@ -250,4 +266,4 @@ def confirm_name(
             raise Refused(f"You typed {typed}, not `{name}`. Nothing was changed.", code="REF-001")
     if meant != name:
         remedy = f"To confirm, add this to your command:\n    --yes-i-mean {name}"
-        raise Refused(refused, why=why, remedy=remedy, code="REF-001")
+        raise Refused(refused, why=f"{question}\n{why}", remedy=remedy, code="REF-001")

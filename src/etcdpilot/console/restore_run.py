@@ -128,6 +128,8 @@ class RestoreRun:
     def run(self) -> None:
         """Restore the named data, or continue an interrupted restore, and print what to do next."""
         cluster = self.target()
+        if self.call.prints_text and lost_site.is_rehearsal(cluster):
+            say(clean(f"This is a rehearsal, on the members that {cluster.file} names."))
         continues = not self.snapshot_name and self.moment is None
         interrupted = (
             None if self.snapshot_name else restore.interrupted_at(cluster.state, self.moment)

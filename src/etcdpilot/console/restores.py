@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import Question, confirm, confirm_name, print_ways_back
+from etcdpilot.console.dialog import (
+    Question,
+    cluster_and_place,
+    confirm,
+    confirm_name,
+    print_ways_back,
+)
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -62,11 +68,10 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
             return
         refused = f"{name} was not restored."
         why = f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name."
-        count = len(context.wanted.members)
-        where = (
-            f"in {plural(count, 'pod')}" if context.wanted.pods else f"on {plural(count, 'host')}"
+        question = (
+            f"This restores {source} into {cluster_and_place(context)}. "
+            "Members that run there are stopped."
         )
-        question = f"This stops {name} {where} and restores {source}."
         confirm_name(context, meant, question=question, refused=refused, why=why)
 
     return ask

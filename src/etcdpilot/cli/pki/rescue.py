@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import Terminal, confirm, confirm_name, confirm_steps
+from etcdpilot.console.dialog import (
+    Terminal,
+    cluster_and_place,
+    confirm,
+    confirm_name,
+    confirm_steps,
+)
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
@@ -70,7 +76,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
         return
     refused = f"Nothing was changed on {name}."
     why = "The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member."
-    question = f"This stops {name} on {len(context.wanted.members)} hosts."
+    question = f"This stops {cluster_and_place(context)}."
     confirm_name(context, meant, question=question, refused=refused, why=why)
 
 

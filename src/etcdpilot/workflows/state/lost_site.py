@@ -12,6 +12,7 @@ from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.reports.backups import FORK_ADVICE
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records, import_state, is_unused_import
@@ -170,9 +171,13 @@ async def find_site_state(
 
 
 def is_rehearsal(cluster: SelectedCluster) -> bool:
-    """It ends when the cluster gets a first store of its own."""
-    wanted = cluster.wanted
-    read_only = StateFolder(cluster.state).read(REHEARSAL) if wanted.state is None else ()
+    """Tell whether `restore --rehearse` has built this cluster."""
+    return is_rehearsed(cluster.wanted, StateFolder(cluster.state))
+
+
+def is_rehearsed(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Tell whether this state is a rehearsal's. That ends with a first store of its own."""
+    read_only = state.read(REHEARSAL) if wanted.state is None else ()
     own = wanted.backup.store if wanted.backup else ""
     return bool(read_only) and (not own or open_store(own).url in read_only)
 
