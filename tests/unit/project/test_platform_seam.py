@@ -49,7 +49,7 @@ ENTRY_POINTS = {
 }
 # Tests for pods are counted outside these packages, and outside modules that are named after pods.
 NOT_COUNTED = (*CORE, "platforms/", "drivers/", "kube/", "libs/")
-TESTS_FOR_PODS = 84  # may only fall
+TESTS_FOR_PODS = 83  # may only fall
 
 
 def words(*nodes):
