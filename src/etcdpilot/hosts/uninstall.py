@@ -22,6 +22,9 @@ class Installation:
         return (self.unit, self.timer, self.bin, self.library, self.marker, *files)
 
 
+# The journal outlives the unit. With this line, FREE marks where the member's log ends.
+END_OF_LOG = "etcdpilot has removed this member from its host"
+
 # $1 the unit, $2 its timer, $3 the folder of the links, $4 the folder of the programs, $5 the
 # marker; then other files. The marker is removed last, so that the next run continues after an
 # interruption. Files that existed before etcdpilot are restored. Programs stay if another service
@@ -51,6 +54,8 @@ started_programs() {
 
 disable "$timer.timer"
 disable "$unit.service"
+printf '%s\n' 'MESSAGE=etcdpilot has removed this member from its host' "OBJECT_SYSTEMD_UNIT=$unit.service" |
+    logger --journald 2>/dev/null || :
 rm -f -- "$@"
 for path; do # the copy stays, because a repeated run removes the file again
     [ ! -e "$path.before-etcdpilot" ] || ln -PT -- "$path.before-etcdpilot" "$path"

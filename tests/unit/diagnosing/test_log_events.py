@@ -12,6 +12,7 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.hosts.inventory import OWN_KILL
 from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.uninstall import END_OF_LOG, FREE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import Elections, Histogram
 from etcdpilot.model.state.installed import LogSource
@@ -199,3 +200,18 @@ async def test_lines_without_a_time_have_that_of_their_file(tmp_path, age, entri
     os.utime(file, (now.timestamp() - age,) * 2)
     text = await HostLog(LocalMachine().run, LogSource(file=str(file)), "").recent(50)
     assert [each.entry for each in events_in("m1", text.splitlines(), now)] == entries
+
+
+def test_the_log_of_a_destroyed_cluster_says_nothing_about_the_next_one():
+    assert f"'MESSAGE={END_OF_LOG}'" in FREE
+    end = f"{NOW.timestamp() - 60:.6f} h1 logger[9]: {END_OF_LOG}"
+    (event,) = events_in("m1", [line(90, STALL), end, line(30, STALL)], NOW)
+    assert event.count == 1 and event.first == event.last
+
+
+def test_an_unknown_peer_counts_only_while_the_member_is_not_stopping():
+    unknown = "failed to find remote peer in cluster"
+    stop = [line(40, "closing etcd server", level="info"), *[line(39, unknown)] * 15]
+    assert not [each for each in events_in("m1", stop, NOW) if each.entry == "stranger"]
+    again = [line(30, "starting an etcd server", level="info"), *[line(9, unknown)] * 2]
+    assert [x.count for x in events_in("m1", stop + again, NOW) if x.entry == "stranger"] == [2]

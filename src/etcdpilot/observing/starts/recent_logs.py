@@ -8,11 +8,15 @@ from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.catalog.safe_lines import safe_line
 from etcdpilot.hosts.inventory import OWN_KILL
+from etcdpilot.hosts.uninstall import END_OF_LOG
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.model.reports.log_events import LogEvent
 
 KILLED = ("status=9/KILL", "Failed with result 'signal'.")
+STOPS = ("closing etcd server", "signal; shutting down", "signal, shutting down")
+STARTS = ("starting an etcd server", "etcd Version:")
+UNKNOWN_PEER = ("failed to find remote peer in cluster", "failed to find member")
 HOUR = timedelta(hours=1)
 QUIET = timedelta(seconds=45)  # etcd repeats a lasting complaint at least every 30 seconds
 
@@ -22,6 +26,7 @@ def events_in(
 ) -> tuple[LogEvent, ...]:
     """Return causes before their consequences. The clock of the log is `ahead` of ours."""
     lines = without_own_kills(last_hour(lines, now + ahead))
+    lines = without_peers_at_shutdown(lines)
     tallies = [
         each
         for each in LogSummary(lines).ordered()
@@ -65,14 +70,33 @@ def without_own_kills(lines: Sequence[str]) -> list[str]:
     ]
 
 
+def without_peers_at_shutdown(lines: Sequence[str]) -> list[str]:
+    """Leave out complaints about unknown peers while etcd stops: it has dropped all its peers."""
+    kept, is_stopping = [], False
+    for line in lines:
+        if not is_stopping:
+            is_stopping = any(each in line for each in STOPS)
+        elif any(each in line for each in STARTS):
+            is_stopping = False
+        elif any(each in line for each in UNKNOWN_PEER):
+            continue
+        kept.append(line)
+    return kept
+
+
 def last_hour(lines: Sequence[str], now: datetime) -> Sequence[str]:
-    """Cut off older lines. A line without a time goes with the one before it."""
+    """Cut off older lines, and those of an earlier member that had the same unit.
+
+    A line without a time goes with the one before it.
+    """
 
     def is_recent(number: int) -> bool:
         time = last_time(lines[: number + 1], now)
         return time is not None and time > now - HOUR
 
-    return lines[bisect_left(range(len(lines)), True, key=is_recent) :]
+    first_recent = bisect_left(range(len(lines)), True, key=is_recent)
+    ends = [number for number, line in enumerate(lines, 1) if line.endswith(END_OF_LOG)]
+    return lines[max([first_recent, *ends]) :]
 
 
 def last_time(lines: Sequence[str], now: datetime) -> datetime | None:
