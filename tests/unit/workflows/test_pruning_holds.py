@@ -15,9 +15,16 @@ from etcdpilot.model.reports.pruned_copies import (
 )
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
-from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, OLD_NAME, reason_in_name
+from etcdpilot.observing.starts.kept_layout import (
+    BY_DESTROY,
+    BY_HAND,
+    OF_EARLIER_CLUSTER,
+    OLD_NAME,
+    reason_in_name,
+)
 from etcdpilot.workflows.backup.prune_copies import CopyPruner
 from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.kept_copies import with_earlier_clusters
 
 
 def judged(lost, path="/etcd/member.bak", hold=None, v2_keys=0, changed=0, **facts):
@@ -49,6 +56,7 @@ def test_an_answer_covers_only_the_loss_that_was_shown():
         (judged(1, "/etcd.old", reason=BY_HAND), True),
         (judged(1, "/etcd.shop-20270102T105909Z", reason=BY_DESTROY), True),
         (judged(None, problem="it has no database", reason=BY_DESTROY), True),
+        (judged(1, "/etcd.shop-20270102T105909Z", reason=OF_EARLIER_CLUSTER), True),
         (judged(0, "/etcd.old", reason=BY_HAND), False),
     ],
 )
@@ -65,3 +73,13 @@ def test_only_whole_words_make_an_old_name():
 def test_the_name_of_a_copy_tells_what_has_renamed_it():
     names = ("etcd.shop-20270102T105909Z", "etcd.aside-20270102T105909Z", "etcd.bak-20270102")
     assert list(map(reason_in_name, names)) == [BY_DESTROY, "repair", BY_HAND]
+
+
+def test_only_an_id_that_the_cluster_never_had_makes_a_copy_that_of_an_earlier_one():
+    present, former = SimpleNamespace(cluster_id="a"), SimpleNamespace(cluster_id="b")
+    state = SimpleNamespace(identity=lambda: present, former=lambda: [former])
+    copies = [KeptCopy("m", "/x", reason=BY_DESTROY, cluster_id=x) for x in ("a", "b", "", "c")]
+    reasons = [each.reason for each in with_earlier_clusters(copies, state)]
+    assert reasons == [BY_DESTROY, BY_DESTROY, BY_DESTROY, OF_EARLIER_CLUSTER]
+    state.identity = lambda: None
+    assert [*with_earlier_clusters(copies, state)] == copies

@@ -17,6 +17,7 @@ WORKING_FILE = re.compile(r"db\.tmp.*|tmp\d+|.*\.(wal|tmp|snap|snap\.db|part|wal
 PAGE = 4096  # a snapshot has 32 bytes more: it is somebody's backup, and no kept copy
 SET_ASIDE, BY_HAND = "set aside by etcdpilot", "renamed or copied by hand"
 BY_DESTROY = "renamed by destroy, or by hand"  # NAME-TIME is also a suffix that a person may choose
+OF_EARLIER_CLUSTER = "of an earlier cluster, not of this one"
 REASONS = (
     (r"-rescued$", "deleted files of a running member"),
     (r"^member\.kept-", "copied before a start"),

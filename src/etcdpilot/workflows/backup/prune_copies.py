@@ -36,7 +36,7 @@ from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.starts.data_copies import v2_keys_of_copy
-from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, is_below
+from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, OF_EARLIER_CLUSTER, is_below
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import ABOUT_STATE, Journal
 from etcdpilot.state.lock import user
@@ -130,7 +130,7 @@ class CopyPruner:
         Data that we have set aside, and that is known to be damaged, needs no comparison.
         """
         copy, site = judged.copy, self.site_of(judged.copy)
-        may_be_foreign = copy.reason in (BY_HAND, BY_DESTROY)
+        may_be_foreign = copy.reason in (BY_HAND, BY_DESTROY, OF_EARLIER_CLUSTER)
         if isinstance(judged.counts, Unknown):
             return may_be_foreign or not copy.problem
         is_beside = site and site.access.sees_machine and not is_below(copy.path, site.place.data)

@@ -29,7 +29,13 @@ from etcdpilot.observing.starts.kept_copies import (
     layout_at,
     owner_of,
 )
-from etcdpilot.observing.starts.kept_layout import SET_ASIDE, KeptFiles, time_in_name
+from etcdpilot.observing.starts.kept_layout import (
+    BY_DESTROY,
+    OF_EARLIER_CLUSTER,
+    SET_ASIDE,
+    KeptFiles,
+    time_in_name,
+)
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
 from etcdpilot.workflows.context.backup_stores import keyring_of
@@ -91,6 +97,7 @@ async def copies_at(
             )
     everything = list(copies.values())
     if state is not None:
+        everything = [*with_earlier_clusters(everything, state)]
         everything = [*with_commands(everything, state), *copies_in_state(state.root)]
     return KeptCopies().plus(everything, unexamined)
 
@@ -134,6 +141,20 @@ async def files_at_site(run: RunScript, site: CopySite) -> list[tuple[KeptFiles,
 def as_claim(copy: KeptCopy, site: CopySite) -> KeptCopy:
     path, time = site.path_of(site.place.data), time_in_name(site.stamp)
     return replace(copy, path=path, time=time, reason=SET_ASIDE, size=site.capacity)
+
+
+def with_earlier_clusters(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[KeptCopy]:
+    """Mark the data that `destroy` has left, if its cluster ID was never that of this cluster."""
+    own_ids: set[str] = set()
+    with suppress(EtcdpilotError):
+        if identity := state.identity():
+            own_ids = {identity.cluster_id, *(each.cluster_id for each in state.former())}
+    for copy in copies:
+        is_foreign = own_ids and copy.cluster_id and copy.cluster_id not in own_ids
+        if copy.reason == BY_DESTROY and is_foreign:
+            yield replace(copy, reason=OF_EARLIER_CLUSTER)
+        else:
+            yield copy
 
 
 def with_commands(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[KeptCopy]:
