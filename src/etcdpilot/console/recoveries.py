@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
@@ -39,7 +39,17 @@ ACCEPT_DATA_LOSS = flag(
     help="Continue although the remaining members have writes that cannot be recovered.",
 )
 
-COLUMNS = ("copy", "", "data", "raft index", "revision", "certain keys", "doubtful", "age", "")
+COLUMNS = (
+    "copy",
+    "state",
+    "data",
+    "raft index",
+    "revision",
+    "certain keys",
+    "doubtful",
+    "age",
+    "note",
+)
 SALVAGE_COLUMNS = ("raft index", "certain keys", "doubtful")
 RECOVERY = together(LOST, MEMBER, ACCEPT_DATA_LOSS, KEEP_REVISIONS, CONFIRMED, MEANT, with_keys)
 
@@ -109,6 +119,19 @@ def is_unremarkable(row: CopyRow) -> bool:
     """Tell whether a copy is undamaged, and differs from the used one only by its revision."""
     is_intact = row.data != "damaged" and not row.doubtful_keys
     return is_intact and (row.verdict in (USED, "") or row.verdict.endswith(" behind"))
+
+
+def decisive_rows(rows: Sequence[CopyRow]) -> list[CopyRow]:
+    """Leave out the unread backups and kept copies that go no further than the copy in use."""
+    used = next((row for row in rows if row.verdict == USED), None)
+    if used is None or used.revision is None:
+        return list(rows)
+    decisive = []
+    for row in rows:
+        is_behind = row.revision is not None and row.revision <= used.revision
+        if row is used or row.data != "not read" or not is_behind:
+            decisive.append(row)
+    return decisive
 
 
 def cells_of(row: CopyRow) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from etcdpilot.console.copy_table import USED, CopyRow, CopyTable
 from etcdpilot.console.diagnosis import folded_gaps
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.repair.screen import RepairScreen
@@ -175,3 +176,13 @@ def test_doctor_names_a_gap_once_for_all_members_that_have_it():
         "the log of c: empty",
     ]
     assert folded_gaps(gaps) == ["the log of a and b: denied", gaps[1], gaps[3]]
+
+
+@pytest.mark.parametrize(("revision", "tables"), [(3, 1), (8, 2), (None, 2)])
+def test_a_second_table_needs_a_copy_that_may_be_better(capsys, revision, tables):
+    screen = RepairScreen()
+    screen.print_loss(LOSS)
+    used = CopyRow("b", "runs", "sound", 7, USED)
+    kept = CopyRow("b:/etcd.old", "kept", "not read", revision, "restore")
+    screen.print_comparison(CopyTable((), (used, kept)))
+    assert capsys.readouterr().out.count("COPY") == tables

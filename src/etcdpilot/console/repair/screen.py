@@ -111,14 +111,16 @@ class RepairScreen:
     def print_comparison(self, table: CopyTable) -> None:
         """Print what reading the copies has shown. Their table is left out if it adds nothing."""
         from etcdpilot.console.copy_table import USED
-        from etcdpilot.console.recoveries import comparison_text, is_unremarkable
+        from etcdpilot.console.recoveries import comparison_text, decisive_rows, is_unremarkable
 
         self.print_once(*cause_lines(table.causes))
-        copies = {(row.name, row.revision, row.verdict == USED) for row in table.rows}
-        is_plain = all(map(is_unremarkable, table.rows))
+        rows = decisive_rows(table.rows)
+        copies = {(row.name, row.revision, row.verdict == USED) for row in rows}
+        is_plain = all(map(is_unremarkable, rows))
         if self.are_news(copies) or not is_plain:
             is_brief = is_plain and not self.shows_details
-            self.print_table(comparison_text(table.rows, is_brief=is_brief), copies)
+            shown = {(row.name, row.revision, row.verdict == USED) for row in table.rows}
+            self.print_table(comparison_text(table.rows, is_brief=is_brief), shown)
         missing = [x.member for x in table.causes if x.trouble is DataTrouble.MISSING]
         for warning in table.warnings:
             if self.shows_details or warning.partition(": ")[0] not in missing:
