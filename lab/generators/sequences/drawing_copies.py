@@ -70,4 +70,7 @@ def draw_copies(seed: int, *, hosts: bool = False) -> Sequence:
     has_auth = "user-by-hand" in lines or (story is unapplied_edits and chance.random() < 0.3)
     has_tls = chance.random() < 0.3 and story is not hidden_majority
     commands = tuple(Command(tuple(line.split())) for line in lines)
-    return Sequence(chance.choice(RELEASES), 3, commands, Variant(has_tls, has_auth))
+    release = chance.choice(RELEASES)
+    if story not in (unapplied_edits, hidden_majority):  # two clusters have different tokens
+        has_auth |= chance.random() < 0.3
+    return Sequence(release, 3, commands, Variant(has_tls, has_auth))

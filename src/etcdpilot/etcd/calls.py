@@ -22,7 +22,7 @@ from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Failure, NotFound, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of, require_not_done
-from etcdpilot.etcd.login import TokenLogin
+from etcdpilot.etcd.login import LEARNER, MemberLogin, TokenLogin
 from etcdpilot.etcd.methods import AUTHENTICATE, LEASE_REVOKE, Answer, Request, RpcMethod
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.request_log import is_tracing, traced
@@ -30,7 +30,6 @@ from etcdpilot.model.unreachable import NoAnswer
 
 CONNECT_SECONDS = 2.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
-LEARNER = "not supported for learner"
 WITH_LEADER = (("hasleader", "true"),)
 
 
@@ -122,17 +121,26 @@ class Calls:
         self._preferred = 0
         self._current: Connection | None = None
         self.pinned = False
+        self.may_be_split = False  # then each member gets a token of its own
+        self._member_logins: dict[Endpoint, MemberLogin] = {}
         self.has_proxy = False  # `members` has found etcd's gRPC proxy among the endpoints
         self.members: FollowsMembers | None = None
         self._cluster = self  # for pinned calls, those that any member may answer
 
     def only(self, endpoint: Endpoint) -> Calls:
-        """Calls to this endpoint only, with the same channels and token. They are not repeated."""
-        pinned = Calls(
-            self._connections, (endpoint,), self._login, self.timeout, self._before_change
-        )
+        """Calls to this endpoint only, with the same channels. They are not repeated."""
+        login = self._cluster._login_at(endpoint)
+        pinned = Calls(self._connections, (endpoint,), login, self.timeout, self._before_change)
         pinned.pinned, pinned._cluster = True, self._cluster
         return pinned
+
+    def _login_at(self, endpoint: Endpoint) -> TokenLogin | None:
+        """Return the login for the calls that only this member may answer."""
+        if self._login is None or not self.may_be_split:
+            return self._login
+        if endpoint not in self._member_logins:
+            self._member_logins[endpoint] = MemberLogin(self._login, self)
+        return self._member_logins[endpoint]
 
     def without_login(self, endpoint: Endpoint, timeout: float) -> Calls:
         """Calls to this endpoint only, which send neither a password nor a token."""

@@ -119,7 +119,7 @@ class ClusterConnection:
         self.peer_urls: dict[str, str] = {}  # by client URL, as the members' hosts show them
         self.reroute: Reroute | None = None
         self._client: CoreClient | None = None
-        self._others: list[CoreClient] = []  # replaced, or with their own login; may be in use
+        self._replaced: list[CoreClient] = []  # other tasks may still wait for their answers
 
     def log_in_as(self, user: str, password: Password) -> None:
         """For clusters with etcd's auth enabled. Applies to the next client."""
@@ -159,7 +159,6 @@ class ClusterConnection:
         """After this member has answered with a former cluster ID, or with another one."""
         if avoided != (name in self.avoided):
             self.avoided ^= {name}
-            self.log_in_apart(name, apart=avoided)
             if self._client is not None:
                 self._client._calls.use(self.usable)
 
@@ -192,36 +191,17 @@ class ClusterConnection:
 
     def client(self) -> CoreClient:
         if self._client is None:
-            self._client = self._new_client(self.usable)
+            from etcdpilot.etcd.client import CoreClient
+
+            self._client = CoreClient(
+                self.usable,
+                tls=self.credentials.as_tls() if self.credentials else None,
+                user=self.user,
+                password=self.password,
+                before_change=self._permit,
+            )
+            self._client._calls.may_be_split = True
         return self._client
-
-    def _new_client(self, endpoints: tuple[Endpoint, ...]) -> CoreClient:
-        from etcdpilot.etcd.client import CoreClient
-
-        return CoreClient(
-            endpoints,
-            tls=self.credentials.as_tls() if self.credentials else None,
-            user=self.user,
-            password=self.password,
-            before_change=self._permit,
-        )
-
-    def log_in_apart(self, name: str, *, apart: bool) -> None:
-        """Give calls to a member of a former cluster a token of their own, or end that.
-
-        With a token of that cluster, calls to this one would hang: its raft log is shorter.
-        """
-        endpoint = self.endpoints.get(name)
-        if not self.user or endpoint is None:
-            return
-        pinned = self.client()._pinned
-        is_apart = endpoint in pinned and pinned[endpoint]._calls._login is not self.client()._login
-        if apart and not is_apart:
-            own = self._new_client((endpoint,))
-            self._others.append(own)
-            pinned[endpoint] = own.at(endpoint)
-        elif is_apart and not apart:
-            del pinned[endpoint]
 
     async def _permit(self) -> None:
         if self.before_change is not None:
@@ -244,13 +224,13 @@ class ClusterConnection:
         self.endpoints[name] = replace(endpoint, secure=encrypted)
         self.changed_scheme.add(name)
         if self._client is not None:
-            self._others.append(self._client)
+            self._replaced.append(self._client)
             self._client = None
         return True
 
     async def close(self) -> None:
-        while self._others:
-            await self._others.pop().close()
+        while self._replaced:
+            await self._replaced.pop().close()
         if self._client is not None:
             await self._client.close()
             self._client = None

@@ -23,6 +23,7 @@ from etcdpilot.etcd.methods import AUTHENTICATE, RpcMethod
 
 # A function is called at each login, and returns all that may be right, the most likely first.
 Password = str | Callable[[], tuple[str, ...]]
+LEARNER = "not supported for learner"
 
 
 class SendsCalls(Protocol):
@@ -47,6 +48,7 @@ class TokenLogin:
         self._asking = defaultdict[Hashable, asyncio.Lock](asyncio.Lock)
         self._failures: dict[Hashable, EtcdError] = {}
         self._replacing = defaultdict[Hashable, asyncio.Lock](asyncio.Lock)
+        self._all_logins = [self]  # that use the same connections
 
     async def metadata(
         self, calls: SendsCalls, method: RpcMethod[Any, Any], within: float
@@ -65,7 +67,8 @@ class TokenLogin:
     def doubt(self) -> None:
         """A connection was lost. The token is kept until there is another one, because no login
         is possible without a quorum."""
-        self._doubted = self._token
+        for login in self._all_logins:
+            login._doubted = login._token
 
     @property
     def is_doubted(self) -> bool:
@@ -125,3 +128,47 @@ class TokenLogin:
             return ""
         self.accepted = password
         return str(answer.token)
+
+
+class MemberLogin(TokenLogin):
+    """Holds the token for the calls to one member, which gets it from that member.
+
+    Members may be of different clusters: after a split, or when old ones return after a restore.
+    With one token for all, the side with the shorter raft log would hang, and so go unseen.
+    """
+
+    def __init__(self, shared: TokenLogin, cluster: SendsCalls) -> None:
+        super().__init__(shared.user, shared.password)
+        self._shared, self._cluster = shared, cluster
+        self._all_logins = shared._all_logins
+        self._all_logins.append(self)
+
+    @property
+    def _borrowed(self) -> str | None:
+        """Return the shared token if no member would wait for it: a JWT, or none at all."""
+        token = self._shared.trusted_token
+        is_simple = bool(token and token.count(".") < 2)
+        return None if is_simple else token
+
+    async def _ask(self, calls: SendsCalls, within: float | None) -> str:
+        now = asyncio.get_running_loop().time
+        began = now()
+
+        def seconds_left() -> float | None:
+            return within and max(0.01, began + within - now())
+
+        if self._token is None:
+            with suppress(TimeoutError):  # wait for a shared login that is under way
+                async with asyncio.timeout(within and within / 3), self._shared._lock:
+                    pass
+            if self._borrowed is not None:
+                return self._borrowed
+        self.accepted = self._shared.accepted or self.accepted
+        try:
+            return await super()._ask(calls, seconds_left())
+        except EtcdError as error:
+            if any(LEARNER in each.text for each in error.failures):
+                return await super()._ask(self._cluster, seconds_left())
+            if self._borrowed is None or self._borrowed == self._token:
+                raise
+            return self._borrowed  # a member without a leader lets nobody log in

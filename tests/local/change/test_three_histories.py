@@ -1,4 +1,4 @@
-"""Each member has gone on alone after --force-new-cluster. One serves, and two are stopped."""
+"""Each member has gone on alone after --force-new-cluster."""
 
 import re
 import subprocess
@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from lab.support.etcd_versions import usual_etcd
-from lab.support.extent import long_case
+from lab.support.extent import long_case, only_long
 from lab.support.local import changing
 from lab.support.waits import until
 
@@ -15,14 +15,14 @@ pytestmark = pytest.mark.local
 
 
 @contextmanager
-def alone(folder):
+def alone(folder, *login):
     """Run this member as a cluster of its own, and yield a function that writes a key."""
     flags = re.findall(r"--(?:name|[a-z-]+-urls)=[^\s']+", (folder / "run").read_text())
     url = dict(flag.split("=") for flag in flags)["--advertise-client-urls"]
     command = [f"{usual_etcd()}/etcd", *flags, f"--data-dir={folder}/data", "--force-new-cluster"]
 
     def put(key):
-        words = [f"{usual_etcd()}/etcdctl", "--endpoints", url, "put", key, "1"]
+        words = [f"{usual_etcd()}/etcdctl", *login, "--endpoints", url, "put", key, "1"]
         until(lambda: subprocess.run(words, capture_output=True, check=False).returncode == 0, 60)
 
     with subprocess.Popen(command) as process:
@@ -34,6 +34,7 @@ def alone(folder):
 
 @pytest.fixture
 def cluster(tmp_path):
+    """One member serves, and two are stopped."""
     cluster = changing.Cluster.at(tmp_path)
     try:
         cluster.begin_with(3, "--no-tls")
@@ -61,3 +62,23 @@ def test_the_named_history_is_kept_although_another_stopped_one_is_longer(cluste
     keys = cluster.run("kv", "get", "/only/", "--prefix").out
     assert re.findall(r"/only/(\S+)", keys) == ["etcd-1"], ended.out
     assert set(re.findall(r"etcdpilot restore (etcd-\d):", ended.out)) == {"etcd-0", "etcd-2"}
+
+
+@only_long
+def test_passwords_do_not_hide_the_side_with_the_shorter_log(tmp_path):
+    cluster = changing.Cluster.at(tmp_path)
+    try:
+        cluster.begin_with(3, "--no-tls")
+        cluster.file.write_text(cluster.file.read_text() + "auth: {users: []}\n")
+        cluster.run("apply", "--yes")
+        cluster.run("down", "--yes")
+        login = "--user=root:" + (cluster.state / "passwords/root").read_text().strip()
+        first, second, _ = sorted(cluster.state.glob("members/*"))
+        with alone(first, login) as put_long, alone(second, login) as put_short:
+            put_short("/short")
+            for number in range(20):
+                put_long(f"/long/{number}")
+            report = cluster.run("doctor", code=1).out
+        assert "CLU-002" in report and ": 20 keys," in report and ": 1 key," in report, report
+    finally:
+        cluster.close()

@@ -169,12 +169,6 @@ async def statuses_of(
     async def of(name: str) -> Known[MemberStatus] | Unknown:
         if name not in listening:
             return SILENT
-        # A login at the old cluster would replace the token that this cluster knows.
-        if connection.user and name in connection.avoided:
-            former = await former_cluster_at(connection.endpoints[name], connection, within)
-            connection.log_in_apart(name, apart=former is not None)
-            if former:
-                return former
         if once_it_follows:
             return await status_then_read(connection, name, within)
         return await status_at(connection.endpoints[name], name, connection, within)

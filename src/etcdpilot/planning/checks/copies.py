@@ -226,6 +226,28 @@ def open_choice(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[H
     return histories if leaving and (len(histories) > 1 or is_returned) else []
 
 
+def unseen_quorum_refusal(
+    plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy]
+) -> Refusal | None:
+    """Refuse to give up a serving member if none of the plan's quorum has answered the inventory.
+
+    The plan and the inventory have then each seen one side of a split. Among the `copies` alone,
+    nothing would seem to be lost.
+    """
+    working = tuple(name for name in plan.start.names if plan.start.state_of(name) in WORKING)
+    serving = [copy for copy in copies if copy.leader]
+    if not plan.start.quorum.holds or len(histories_of(serving)) != 1:
+        return None
+    if any(is_among(copy, working) for copy in serving):
+        return None
+    leaving = tuple(sorted(copy.name for copy in serving if affected.gives_up(copy)))
+    if not leaving:
+        return None
+    what = f"The data of {listed(leaving)} is in use, and could not be compared with that of {listed(tuple(sorted(working)))}."
+    why = "They have answered at different times, so they may be two clusters with different keys."
+    return Refusal(what, why, Remedy("To look at all members again:", Command("doctor")), "CLU-002")
+
+
 def given_up_with(
     consent: Consent, histories: Sequence[History], affected: AffectedMembers
 ) -> list[DataCopy] | None:

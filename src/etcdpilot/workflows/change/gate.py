@@ -80,6 +80,8 @@ async def through_gate(
     held_back = until_history_is_chosen(plan, affected, evidence, consent)
     if held_back:
         return held_back
+    if refusal := checks.unseen_quorum_refusal(plan, affected, copies):
+        return replace(plan, refusals=(refusal,))
     given_up = [each for each in copies if affected.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
     plan = await with_deleted_files_warning(plan, context)

@@ -318,3 +318,19 @@ def test_a_refusal_without_steps_gains_none(monkeypatch):
     monkeypatch.setattr(general_checks, "with_failover_paused", lambda *_: (RESTART,))
     assert not general_checks.plan_of(inputs(), refusals=[Refusal("No.", "", "", "I2")]).steps
     assert general_checks.plan_of(inputs()).steps
+
+
+@pytest.mark.parametrize(("answering", "is_refused"), [((B, C), True), ((A,), False), ((), False)])
+async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
+    monkeypatch, answering, is_refused
+):
+    start = replace(PLAN.start, states=PLAN.start.states[:1])
+    plan = Plan("prod", start, ())
+    affected = AffectedMembers(set_aside=frozenset({B}))
+    seen = tuple(copy(name, leader=1, url=name) for name in answering)
+    evidence = replace(cluster_evidence(), copies=seen)
+    monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
+    monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
+    monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=plan))
+    judged = await gate.through_gate(plan, Mock(), NO_CONSENT, Effort.NONE)
+    assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
