@@ -57,7 +57,7 @@ def test_the_restore_of_an_older_backup_lists_the_newest_one(begin):
         names += listed_backups("latest")
     oldest, _, newest = names
     assert listed_backups(oldest) == [oldest, newest]
-    assert "the last of 2 newer backups" in user.type(f"restore {oldest}").text
+    assert "later date, higher revision" in user.type(f"restore {oldest}").text
 
 
 def test_a_comparison_that_takes_too_long_is_left_to_a_command(begin, monkeypatch):

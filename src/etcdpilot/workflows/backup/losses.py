@@ -145,30 +145,35 @@ async def loss_by_restore(
 
 
 def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
-    """Add the store's newest backup and its recorded changes, if they go beyond the used copy.
+    """Add the store's last backups and its recorded changes, if they may be newer than the source.
 
-    A backup of this store is compared by its place in the cluster's history, and any other copy by
-    its revision.
+    After a wrong clock, a rolled-back disk or `--keep-revisions`, the last backup by date is not
+    the last in the store's history. So both are listed, each with what speaks for it.
     """
-    revision = loss.copy(loss.used).revision or 0
-    backups = newest.stored.sound
-    names = [backup.name for backup in backups]
-    is_stored = loss.used in names
-    if is_stored:
-        newer = backups[names.index(loss.used) + 1 :]
-    else:
-        newer = [backup for backup in backups if backup.revision > revision]
-    rows = []
-    if newer:
-        last = newer[-1]
-        note = "newer" if len(newer) == 1 else f"the last of {len(newer)} newer backups"
+    used, backups = loss.copy(loss.used), newest.stored.sound
+    by_date = sorted(backups, key=lambda backup: backup.taken_at)
+    candidates = []
+    for last in (*backups[-1:], *by_date[-1:]):
         row = ListedCopy(last.name, CopyOrigin.BACKUP, last.revision, last.taken_at, last.keys)
-        rows.append(replace(row, note=note, reference=last.name))
+        candidates.append(replace(row, reference=last.name))
     end = newest.recorded
-    if end and newest.recording_is_newer and (is_stored or end.last > revision):
-        rows.append(ListedCopy(RECORDED, CopyOrigin.BACKUP, end.last, end.until, note="newer"))
-    listed = {copy.name for copy in loss.copies}
-    return replace(loss, copies=(*loss.copies, *(row for row in rows if row.name not in listed)))
+    if end and newest.recording_is_newer and end.last != used.revision:
+        candidates.append(ListedCopy(RECORDED, CopyOrigin.BACKUP, end.last, end.until))
+    copies = {copy.name: copy for copy in loss.copies}
+    for row in candidates:
+        if note := why_newer(row, used):
+            copies.setdefault(row.name, replace(row, note=note))
+    return replace(loss, copies=tuple(copies.values()))
+
+
+def why_newer(copy: ListedCopy, used: ListedCopy) -> str:
+    """Say whether a copy has a later date than the used one, a higher revision, or both."""
+    reasons = []
+    if copy.time and used.time and copy.time > used.time:
+        reasons.append("later date")
+    if (copy.revision or 0) > (used.revision or 0):
+        reasons.append("higher revision")
+    return ", ".join(reasons)
 
 
 def accepting_writes(survey: LossSurvey) -> tuple[str, ...]:
