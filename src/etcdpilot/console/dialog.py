@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
 import click
@@ -100,13 +101,26 @@ class Terminal:
 
 
 def print_ways_back(ctx: click.Context) -> None:
-    """Print the ways back that this command has not printed yet, the newest first."""
+    """Print the ways back that this command has not printed yet, the newest first.
+
+    They are shown only once, so stderr gets them if nobody reads stdout.
+    """
     waiting = ctx.meta.get(WAYS_BACK, [])
     while waiting:
         text, is_for_stderr = waiting[-1]
         with ignoring_closed_output():
             click.echo(text, err=is_for_stderr)
+        if not is_for_stderr and is_output_discarded():
+            with suppress(OSError):
+                click.echo(text, err=True)
         waiting.pop()
+
+
+def is_output_discarded() -> bool:
+    """Tell whether stdout leads nowhere, as it does after its reader has ended."""
+    with suppress(OSError, ValueError, AttributeError):  # it is no file
+        return os.path.samestat(os.fstat(sys.stdout.fileno()), Path(os.devnull).stat())
+    return False
 
 
 async def wait_for_answer(question: Callable[[], None]) -> None:

@@ -16,7 +16,13 @@ from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.dialog import Terminal, confirm
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
-from etcdpilot.console.restores import backup_text, confirm_restore, print_ending
+from etcdpilot.console.restores import (
+    backup_text,
+    confirm_restore,
+    print_ending,
+    tasks_after_restore,
+    tasks_text,
+)
 from etcdpilot.console.state_copies import believes, given_keys
 from etcdpilot.console.text import clean
 from etcdpilot.console.way_back import way_back_document, way_back_text
@@ -161,7 +167,8 @@ class RestoreRun:
         text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
         if ways_back := restore.take_unshown_ways_back(cluster.state, last):
             document["way_back"] = [way_back_document(way_back) for way_back in ways_back]
-            text += f"\n{way_back_text(ways_back)}"
+            tasks = tasks_text(tasks_after_restore(cluster.wanted, last))
+            text += f"\n{way_back_text(ways_back)}\n\n{tasks}"
         self.call.print_result(document, text)
 
     def cancel(self) -> None:

@@ -7,13 +7,14 @@ import pty
 import subprocess
 import sys
 import termios
+from contextlib import redirect_stdout
 from types import SimpleNamespace
 
 import click
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.console.dialog import confirm, confirm_name
+from etcdpilot.console.dialog import WAYS_BACK, confirm, confirm_name, print_ways_back
 from etcdpilot.console.endpoints import ExternalCluster
 
 
@@ -78,3 +79,14 @@ def test_a_command_that_logs_in_again_asks_for_the_password_once(monkeypatch) ->
         click.echo([options.login()[1] for _ in range(2)])
 
     assert CliRunner().invoke(watch, input="one\ntwo\n").stdout.endswith("['one', 'one']\n")
+
+
+def test_the_way_back_goes_to_stderr_if_the_reader_of_stdout_has_ended(capsys):
+    reader, writer = os.pipe()
+    os.close(reader)
+    ctx = click.Context(click.Command("restore"))
+    ctx.meta[WAYS_BACK] = [("the way back", False)]
+    with os.fdopen(writer, "w") as closed, redirect_stdout(closed):
+        print_ways_back(ctx)
+        print_ways_back(ctx)
+    assert capsys.readouterr().err == "the way back\n"
