@@ -260,7 +260,9 @@ def test_the_first_run_of_cron_does_not_report_that_cron_has_not_run(prod, monke
     async def diagnose(cluster):
         missing.append(len([*schedules.missing_schedules(cluster.wanted, cluster.state)]))
         # If this run were killed now, it would not count as completed.
-        assert "never completed a run" in prod.findings(hours=4)[0].what
+        overdue = prod.findings(hours=4)[0]
+        assert "never completed a run" in overdue.what
+        assert overdue.severity.is_bad is (missing[-1] == 0)
         return TaskResult(Task.DOCTOR, Outcome.DONE, "done")
 
     monkeypatch.setitem(maintenance.WORK, Task.DOCTOR, diagnose)

@@ -258,8 +258,8 @@ def invalid_file(job: InstalledJob) -> Finding | None:
 def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
     """Report a timer that has missed two runs, with the steps to start it again.
 
-    It is an error, but only a warning for a cron line that has never run. A timer that starts on
-    time, and has only lacked its cluster file, is not reported.
+    It is an error, but only a warning for a cron line that has never started. A timer that starts
+    on time, and has only lacked its cluster file, is not reported.
     """
     runs, job = timer.runs, timer.job
     if timer.deadline is None or now <= timer.deadline:
@@ -282,7 +282,7 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
         steps += "\nIts log: " + Command.shell("sudo journalctl -u {}.service", job.unit)
     removal = Command.recorded(timer.kind.installer).plus("--remove")
     remedy = Remedy(steps, "If it was stopped on purpose: " + removal)
-    was_only_printed = bool(timer.cron_line) and runs.last_run is None
+    was_only_printed = bool(timer.cron_line) and runs.last_run is None and job is None
     severity = Severity.WARNING if was_only_printed else Severity.ERROR
     return Finding(TIMER_OVERDUE, severity, TIMER, what, why, remedy)
 
