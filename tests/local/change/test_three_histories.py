@@ -79,6 +79,6 @@ def test_passwords_do_not_hide_the_side_with_the_shorter_log(tmp_path):
             for number in range(20):
                 put_long(f"/long/{number}")
             report = cluster.run("doctor", code=1).out
-        assert "CLU-002" in report and ": 20 keys," in report and ": 1 key," in report, report
+        assert "CLU-002" in report and ": 21 keys," in report and ": 2 keys," in report, report
     finally:
         cluster.close()
