@@ -44,6 +44,7 @@ def test_the_advice_after_permission_denied_allows_all_keys_that_the_command_rea
     options = ["--endpoints", "http://h:1", "--user", "a:b"]
     ended = CliRunner().invoke(main, ["kv", *words.split(), *options])
     assert str(ended.exception).endswith(f"grant-permission ROLE read {place}")
+    assert "has the section `auth`, allow it there" in str(ended.exception)
 
 
 def test_a_host_that_is_taken_for_a_key_gets_the_advice_to_use_commas() -> None:

@@ -98,7 +98,8 @@ def of_user(error: Denied, user: str | None, keys: str, *, prefix: bool) -> Etcd
         f"{who} may not {access} {what}.",
         why=error.why,
         remedy=Remedy(
-            "A user with the role root can allow it, for a role of this user:",
+            "If a cluster file has the section `auth`, allow it there: applying that file undoes other grants.",
+            "Otherwise, a user with the role root can allow it, for a role of this user:",
             Command.shell("etcdctl role grant-permission ROLE {} {}", access, place),
         ),
     )
