@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from etcdpilot.console.text import clean, columns, indented, wrapped
+from etcdpilot.console.text import clean, columns, columns_with_paths, indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.key_counts import KeyCounts
@@ -19,7 +19,7 @@ def cause_lines(causes: Iterable[LossCause]) -> list[str]:
 
 def copies_text(loss: LossReport) -> str:
     """Return the table of the copies of the data, with their ages and revisions."""
-    return columns(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
+    return columns_with_paths(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
 
 
 def consequence_texts(loss: LossReport, cluster: Selection | None = None) -> list[str]:

@@ -62,10 +62,30 @@ def indented(
 def columns(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Aligned columns, two spaces apart, the head in capitals. A row that is too wide for the
     terminal continues in the next line, after a whole word."""
+    return "\n".join(table_lines(head, rows))
+
+
+def table_lines(head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
+    """Return the aligned and wrapped text of the head, and of each row."""
     table = [[word.upper() for word in head], *([clean(cell) for cell in row] for row in rows)]
     widths = [max(len(row[index]) for row in table) for index in range(len(head))]
     lines = ("  ".join(map(str.ljust, row, widths)).rstrip() for row in table)
-    return "\n".join(wrapped(line[: widths[0] + 2], line[widths[0] + 2 :]) for line in lines)
+    return [wrapped(line[: widths[0] + 2], line[widths[0] + 2 :]) for line in lines]
+
+
+def columns_with_paths(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return `columns`. A first cell that leaves no room for the others gets a line of its own."""
+    table, width = [[clean(cell) for cell in row] for row in rows], terminal_width()
+    if not sys.stdout.isatty():
+        return columns(head, table)
+    _, *others = zip(head, *table, strict=True)
+    room = max(width - sum(2 + max(map(len, column)) for column in others), 10)
+    names = [row[0] if len(row[0]) > room else "" for row in table]
+    short = [["" if name else row[0], *row[1:]] for name, row in zip(names, table, strict=True)]
+    text, *lines = table_lines(head, short)
+    for name, line in zip(names, lines, strict=True):
+        text += f"\n{name}\n{line}" if name else f"\n{line}"
+    return text
 
 
 def mark(good: bool) -> str:

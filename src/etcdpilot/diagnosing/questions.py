@@ -125,9 +125,11 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     voters = standings_of_voters(evidence)
     failed = {name: standing for name, standing in voters.items() if standing.has_failed}
     if failed:
-        lead = "a quorum serves, but" if quorum.holds else "no quorum:"
+        reason = f"no quorum: {described(failed)}"
+        if quorum.holds:
+            reason = f"not fully: {described(failed)}, but a quorum still serves"
         own = (each for each in findings if each.where in failed and each.severity.is_bad)
-        return HealthAnswer.no(f"{lead} {described(failed)}", (*own, *errors(NO_QUORUM)))
+        return HealthAnswer.no(reason, (*own, *errors(NO_QUORUM)))
     if faults := errors(NO_QUORUM):
         return HealthAnswer.no("no quorum", faults)
     if faults := errors(FAILED_WRITE):

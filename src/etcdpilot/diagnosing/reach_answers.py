@@ -223,7 +223,7 @@ def restart_of_managed(name: str, evidence: ClusterEvidence) -> HealthAnswer:
     if desired.is_changing or desired.plan.steps or desired.plan.refusals:
         # A member that is down also gives `apply` something to do, although nobody edited a file.
         if not all(standing(member, evidence).works for member in evidence.members):
-            return HealthAnswer.not_checked("another member does not work")
+            return HealthAnswer.not_checked("while a member is down, the others are not judged")
         return HealthAnswer.not_checked("the cluster differs from its cluster file")
     if drop_ins := host.observed.value.service.drop_ins:
         return HealthAnswer.not_checked(f"the drop-in {drop_ins[0]} was not read")

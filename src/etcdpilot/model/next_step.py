@@ -294,7 +294,11 @@ def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
     """
     if step is None or not is_by_hand(step) or names_repair(advice):
         return advice
-    return Remedy(advice, "Next step: Repair the cluster. This shows its plan first: " + REPAIR)
+    effect = "This shows its plan first"
+    commands = set(Remedy(advice).commands)
+    if commands and commands <= set(step.remedy.commands):
+        effect = "This replaces the commands above, and shows its plan first"
+    return Remedy(advice, f"Next step: Repair the cluster. {effect}: " + REPAIR)
 
 
 def next_action(step: NextStep) -> Remedy:

@@ -4,7 +4,14 @@ from etcdpilot.console.status import left_to_do, next_step_text, notes_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import REPAIR, ManualTask, Question, Repair, Topic
+from etcdpilot.model.next_step import (
+    REPAIR,
+    ManualTask,
+    Question,
+    Repair,
+    Topic,
+    ending_with_repair,
+)
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 
 START = ServiceEdit(EditTarget("a", "10.0.0.1", "etcd.service"), "etcd.service")
@@ -38,3 +45,10 @@ def test_a_question_shows_the_answer_that_only_a_person_can_carry_out():
     note = " ".join(notes_text(question).split())
     assert note == "Note: `repair` will ask: Is its host gone? No: start it."
     assert next_step_text(question).endswith("etcdpilot repair")
+
+
+def test_repair_is_said_to_replace_only_the_commands_that_it_would_run():
+    step = Repair.by(DOWN, Command("member replace a"))
+    assert "replaces the commands above" in str(ending_with_repair(step.remedy, step))
+    saving_first = Remedy(Command("backup save"), step.remedy)
+    assert "replaces" not in str(ending_with_repair(saving_first, step))

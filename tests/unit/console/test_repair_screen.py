@@ -11,6 +11,7 @@ import pytest
 from etcdpilot.console.copy_table import USED, CopyRow, CopyTable
 from etcdpilot.console.diagnosis import folded_gaps
 from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.losses import copies_text
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.repair.status_line import StatusLine
 from etcdpilot.console.repair.steps import StepCounter
@@ -186,3 +187,17 @@ def test_a_second_table_needs_a_copy_that_may_be_better(capsys, revision, tables
     kept = CopyRow("b:/etcd.old", "kept", "not read", revision, "restore")
     screen.print_comparison(CopyTable((), (used, kept)))
     assert capsys.readouterr().out.count("COPY") == tables
+
+
+def test_a_long_path_gets_its_own_line_on_a_terminal_and_not_in_a_pipe(monkeypatch):
+    kept = ListedCopy("b:/var/lib" + "/etcd" * 12, CopyOrigin.KEPT, 5, note="set aside by restore")
+    loss = replace(LOSS, copies=(B, kept))
+    monkeypatch.setenv("COLUMNS", "80")
+    assert len(copies_text(loss).splitlines()) == 3
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    assert copies_text(loss).splitlines() == [
+        "COPY  KIND    AGE      REVISION  NOTE",
+        "b     member  unknown  7         to be used",
+        kept.name,
+        "      kept    unknown  5         set aside by restore",
+    ]

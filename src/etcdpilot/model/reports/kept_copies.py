@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.wal.summary import EntryMark
 
 CLAIM_PREFIX = "pvc/"
+SETTING_ASIDE = ("apply", "member", "recover", "repair", "restore", "up", "upkeep")  # commands
 # The member may have a host, also an IPv6 address. Then a path, or a claim.
 NAME = re.compile(r"([^/]+):(/(?!/).*|pvc/.+|[a-z][a-z0-9.-]*-data-\d+)")
 
@@ -54,6 +55,12 @@ class KeptCopy:
     @property
     def name(self) -> str:
         return kept_name(self.member, self.path)
+
+    @property
+    def note(self) -> str:
+        """Describe it for a question, in which the bare name of a command would read as advice."""
+        is_command = self.reason.partition(" ")[0] in SETTING_ASIDE
+        return self.problem or (f"set aside by {self.reason}" if is_command else self.reason)
 
 
 @dataclass(frozen=True, slots=True)

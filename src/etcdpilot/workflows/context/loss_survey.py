@@ -158,8 +158,7 @@ class LossSurvey:
                 continue
             row = ListedCopy(copy.name, CopyOrigin.KEPT, self.revision_of(copy), copy.time)
             row = replace(row, auth_revision=copy.auth_revision)
-            note = copy.problem or copy.reason
-            self.add(replace(row, cluster_id=copy.cluster_id, note=note, reference=copy.name))
+            self.add(replace(row, cluster_id=copy.cluster_id, note=copy.note, reference=copy.name))
             self.add_opener(copy)
 
     def revision_of(self, copy: KeptCopy) -> int | None:
