@@ -116,3 +116,13 @@ def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkey
     text = user.type("restore latest").text
     parts = ["is restored and verified", "Writes were given up", "Still to do", "backup save"]
     assert re.findall("|".join(parts), text) == parts, text
+
+
+def test_a_restore_that_ends_before_its_summary_leaves_the_tasks_to_the_next(begin, monkeypatch):
+    user = after(begin(tls="off"), Action("backup save"), Action("write"))
+    user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
+    with monkeypatch.context() as patch:  # its way back stays recorded, as after a kill
+        patch.setattr("etcdpilot.workflows.change.way_back.begun", lambda _: True)
+        user.type("restore latest")
+    text = user.type("restore").text
+    assert "Nothing to do" in text and "The revision was raised" in text, text

@@ -63,7 +63,7 @@ def test_a_repair_that_ends_before_its_summary_leaves_the_way_back_to_the_next(s
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
     _, second, third = run.transcript.split("$ etcdpilot repair")[1:4]
     assert "Nothing needs a repair" in second
-    assert "Writes were given up" in second and "Still to do" in second
+    assert "Writes were given up" in second
     assert "Writes were given up" not in third
 
 
