@@ -157,18 +157,17 @@ class MemberLogin(TokenLogin):
         def seconds_left() -> float | None:
             return within and max(0.01, began + within - now())
 
-        if self._token is None:
-            with suppress(TimeoutError):  # wait for a shared login that is under way
-                async with asyncio.timeout(within and within / 3), self._shared._lock:
-                    pass
-            if self._borrowed is not None:
-                return self._borrowed
+        if self._token is None and self._borrowed is not None:
+            return self._borrowed
         self.accepted = self._shared.accepted or self.accepted
         try:
             return await super()._ask(calls, seconds_left())
         except EtcdError as error:
             if any(LEARNER in each.text for each in error.failures):
                 return await super()._ask(self._cluster, seconds_left())
+            with suppress(TimeoutError):  # wait for a shared login that is under way
+                async with asyncio.timeout((seconds_left() or 0) / 3), self._shared._lock:
+                    pass
             if self._borrowed is None or self._borrowed == self._token:
                 raise
             return self._borrowed  # a member without a leader lets nobody log in

@@ -16,18 +16,18 @@ pytestmark = pytest.mark.local
 
 @contextmanager
 def alone(folder, *login):
-    """Run this member as a cluster of its own, and yield a function that writes a key."""
+    """Run this member as a cluster of its own, and yield a function that runs etcdctl."""
     flags = re.findall(r"--(?:name|[a-z-]+-urls)=[^\s']+", (folder / "run").read_text())
     url = dict(flag.split("=") for flag in flags)["--advertise-client-urls"]
     command = [f"{usual_etcd()}/etcd", *flags, f"--data-dir={folder}/data", "--force-new-cluster"]
 
-    def put(key):
-        words = [f"{usual_etcd()}/etcdctl", *login, "--endpoints", url, "put", key, "1"]
-        until(lambda: subprocess.run(words, capture_output=True, check=False).returncode == 0, 60)
+    def ask(*words):
+        words = [f"{usual_etcd()}/etcdctl", *login, "--endpoints", url, *words]
+        until(lambda: subprocess.run(words, input=b"other\n", check=False).returncode == 0, 60)
 
     with subprocess.Popen(command) as process:
         try:
-            yield put
+            yield ask
         finally:
             process.terminate()
 
@@ -41,9 +41,9 @@ def cluster(tmp_path):
         cluster.run("down", "--yes")
         folders = sorted(cluster.state.glob("members/*"))
         for folder, writes in zip(folders, (5, 2, 1), strict=True):
-            with alone(folder) as put:
+            with alone(folder) as ask:
                 for _ in range(writes):
-                    put(f"/only/{folder.name}")
+                    ask("put", f"/only/{folder.name}", "1")
         # Otherwise `up` would refuse to choose between them.
         for folder in folders[:2]:
             (folder / "data/member").rename(folder / "hidden")
@@ -65,7 +65,7 @@ def test_the_named_history_is_kept_although_another_stopped_one_is_longer(cluste
 
 
 @only_long
-def test_passwords_do_not_hide_the_side_with_the_shorter_log(tmp_path):
+def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
     cluster = changing.Cluster.at(tmp_path)
     try:
         cluster.begin_with(3, "--no-tls")
@@ -74,11 +74,17 @@ def test_passwords_do_not_hide_the_side_with_the_shorter_log(tmp_path):
         cluster.run("down", "--yes")
         login = "--user=root:" + (cluster.state / "passwords/root").read_text().strip()
         first, second, _ = sorted(cluster.state.glob("members/*"))
-        with alone(first, login) as put_long, alone(second, login) as put_short:
-            put_short("/short")
+        with alone(first, login) as ask_long, alone(second, login) as ask_short:
+            ask_short("put", "/short", "1")
             for number in range(20):
-                put_long(f"/long/{number}")
+                ask_long("put", f"/long/{number}", "1")
             report = cluster.run("doctor", code=1).out
-        assert "CLU-002" in report and ": 21 keys," in report and ": 2 keys," in report, report
+            assert "CLU-002" in report and ": 21 keys," in report and ": 2 keys," in report, report
+
+            ask_short("user", "passwd", "root", "--interactive=false")
+            assert "repair --member etcd-1" in cluster.run("doctor", code=1).out
+            asked = cluster.run("repair", "--yes", code=3)
+            assert "--member etcd-1" in asked.err
+            assert "can still write to etcd-0 and etcd-1" in asked.out + asked.err
     finally:
         cluster.close()

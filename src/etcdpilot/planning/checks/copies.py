@@ -248,6 +248,27 @@ def unseen_quorum_refusal(
     return Refusal(what, why, Remedy("To look at all members again:", Command("doctor")), "CLU-002")
 
 
+def unread_quorum_refusal(
+    cut_off: Collection[str], affected: AffectedMembers, copies: Sequence[DataCopy]
+) -> Refusal | None:
+    """Refuse to restart a member of another quorum, or to set its data aside, without a comparison.
+
+    The members `cut_off` serve, but refuse our login, and no other member is connected to them.
+    """
+    touched = set(map(common_name, affected.set_aside | affected.starting))
+    compared = [copy for copy in copies if copy.fate is not Relation.UNKNOWN]
+    unread = [name for name in cut_off if not any(is_among(copy, (name,)) for copy in compared)]
+    if not (names := touched.intersection(map(common_name, unread))):
+        return None
+    what = f"The data of {listed(tuple(sorted(names)))} is in use, and could not be compared."
+    why = "The login that the other members accept is refused there, so it may be a second cluster."
+    remedy = Remedy(
+        "With a login that works there, give this user the same password and roles. Then run:",
+        Command("doctor"),
+    )
+    return Refusal(what, why, remedy, "CLU-002")
+
+
 def given_up_with(
     consent: Consent, histories: Sequence[History], affected: AffectedMembers
 ) -> list[DataCopy] | None:

@@ -148,12 +148,13 @@ def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
     """Add the store's last backups and its recorded changes, if they may be newer than the source.
 
     After a wrong clock, a rolled-back disk or `--keep-revisions`, the last backup by date is not
-    the last in the store's history. So both are listed, each with what speaks for it.
+    the last in the store's history or by revision. So each is listed, with what speaks for it.
     """
     used, backups = loss.copy(loss.used), newest.stored.sound
     by_date = sorted(backups, key=lambda backup: backup.taken_at)
+    by_revision = sorted(backups, key=lambda backup: backup.revision)
     candidates = []
-    for last in (*backups[-1:], *by_date[-1:]):
+    for last in (*backups[-1:], *by_date[-1:], *by_revision[-1:]):
         row = ListedCopy(last.name, CopyOrigin.BACKUP, last.revision, last.taken_at, last.keys)
         candidates.append(replace(row, reference=last.name))
     end = newest.recorded

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.data import differences_in, different_data
 from etcdpilot.diagnosing.histories import split_finding, steps_to_give_up, ways_to_choose
-from etcdpilot.diagnosing.start_faults import failed_member
+from etcdpilot.diagnosing.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
@@ -38,7 +38,7 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
-from etcdpilot.workflows.change.inventory import Inventory, unread
+from etcdpilot.workflows.change.inventory import Inventory, refusing_alone, unread
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
@@ -80,7 +80,9 @@ async def through_gate(
     held_back = until_history_is_chosen(plan, affected, evidence, consent)
     if held_back:
         return held_back
-    if refusal := checks.unseen_quorum_refusal(plan, affected, copies):
+    cut_off = [each.name for each in refusing_alone(evidence) if not each.signs.is_connected]
+    refusal = checks.unseen_quorum_refusal(plan, affected, copies)
+    if refusal := refusal or checks.unread_quorum_refusal(cut_off, affected, copies):
         return replace(plan, refusals=(refusal,))
     given_up = [each for each in copies if affected.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
@@ -383,14 +385,19 @@ def members_to_read(
 
 
 def silent(places: Sequence[MemberLocation], evidence: ClusterEvidence) -> list[MemberLocation]:
-    """Return the data locations of those members that do not respond.
+    """Return the data locations of those members that do not respond, or alone refuse the login.
 
     A successor does not speak for its predecessor's host.
     """
     answering = {each.name for each in evidence.members if isinstance(each.read, Known)}
     answering |= set(map(plain_name, answering))
     silent_places = []
+    refusing = refusing_alone(evidence)
+    refusing_names = {plain_name(each.name) for each in refusing}
     for place in places:
+        if refusing and (place.name in refusing_names or member_for(place, evidence) in refusing):
+            silent_places.append(place)
+            continue
         if evidence.managed and place.name in answering:
             continue
         if not failed_member(unread(place), evidence).works:

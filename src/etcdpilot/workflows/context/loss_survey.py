@@ -57,7 +57,8 @@ class LossSurvey:
     reads_volumes: bool = False  # temporary pods may be created
     seconds: float = QUESTION_SECONDS  # for all comparisons together
     aliases: dict[str, str] = field(default_factory=dict)  # the name of a member's site
-    # Old members that run, but are not asked, and whether they may have a quorum.
+    # Old members, and those that refuse the login. They run, but are not asked. The value: whether
+    # they may have a quorum.
     returned: dict[str, bool] = field(default_factory=dict)
     causes: dict[str, LossCause] = field(default_factory=dict)
     copies: dict[str, ListedCopy] = field(default_factory=dict)

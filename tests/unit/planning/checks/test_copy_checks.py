@@ -14,7 +14,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.raft_logs import RaftLog
+from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.installed import LogSource
@@ -33,7 +33,7 @@ from etcdpilot.planning.checks import copies, general_checks, proof
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
-from tests.unit.doctor_evidence import cluster_evidence
+from tests.unit.doctor_evidence import cluster_evidence, member
 from tests.unit.planning.checks.inputs import NAMES, RECORDED, RESTART, A, B, C, as_read, inputs
 
 VOTERS = tuple(MemberEntry(number, "", (), (), False) for number in range(1, 5))
@@ -168,7 +168,7 @@ def through_gate(monkeypatch):
     """Pass a plan through the gate, with these copies in place of hosts and stores."""
 
     async def run(plan, members, stored=(), consent=NO_CONSENT, managed=True):
-        evidence = SimpleNamespace(copies=members, returned=(), managed=managed)
+        evidence = SimpleNamespace(copies=members, members=(), returned=(), managed=managed)
         store = SimpleNamespace(ranked=lambda _: stored, unexamined={})
         monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
         monkeypatch.setattr(gate, "answering_on_left_hosts", AsyncMock(return_value=()))
@@ -284,7 +284,7 @@ def test_giving_up_one_of_two_histories_is_a_choice():
 @pytest.mark.parametrize(("managed", "read"), [(True, [B]), (False, [A, B])])
 def test_only_in_a_managed_cluster_a_name_shows_who_has_answered(monkeypatch, managed, read):
     monkeypatch.setattr(gate, "failed_member", lambda *_: SimpleNamespace(works=False))
-    evidence = SimpleNamespace(managed=managed, members=[SimpleNamespace(name=A, read=Known(1))])
+    evidence = SimpleNamespace(managed=managed, members=[replace(member(1), name=A)])
     places = [MemberLocation(name, {}, "/data", LogSource()) for name in (A, B)]
     assert [each.name for each in gate.silent(places, evidence)] == read
 
@@ -333,4 +333,39 @@ async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=plan))
     judged = await gate.through_gate(plan, Mock(), NO_CONSENT, Effort.NONE)
+    assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
+
+
+def refusing(number, **signs):
+    working, denial = member(number), Unknown("authentication failed")
+    return replace(working, status=denial, denied=denial, signs=replace(working.signs, **signs))
+
+
+@pytest.mark.parametrize(("other", "is_read"), [(member(2), True), (refusing(2), False)])
+def test_the_files_of_a_member_are_read_if_it_alone_refuses_the_login(other, is_read):
+    evidence = replace(cluster_evidence(), members=(refusing(1), other), managed=True)
+    places = [MemberLocation(each.name, {}, "/data", LogSource()) for each in evidence.members]
+    assert gate.silent(places, evidence) == places[:1] * is_read
+
+
+@pytest.mark.parametrize("effect", ["set_aside", "starting"])
+@pytest.mark.parametrize(
+    ("fate", "is_connected", "is_refused"),
+    [
+        (Relation.UNKNOWN, None, True),
+        (Relation.UNKNOWN, True, False),
+        (Relation.CONTAINS, None, False),
+    ],
+)
+async def test_a_quorum_that_refuses_the_login_is_not_touched_without_a_comparison(
+    monkeypatch, effect, fate, is_connected, is_refused
+):
+    members = replace(member(1), name=A), replace(refusing(2, is_connected=is_connected), name=B)
+    seen = copy(A, leader=1, url=A), replace(copy(B), fate=fate)
+    evidence = replace(cluster_evidence(), members=members, copies=seen)
+    affected = AffectedMembers(**{effect: frozenset({B})})
+    monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
+    monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
+    monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=PLAN))
+    judged = await gate.through_gate(PLAN, Mock(), NO_CONSENT, Effort.NONE)
     assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
