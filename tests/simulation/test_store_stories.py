@@ -178,7 +178,7 @@ def test_the_questions_tell_a_rehearsal_from_production(life):
         assert forks.restore_beside(life, production, "--rehearse")
         what, spare_host = cluster_in_question("destroy")
         assert what == "the rehearsal of"
-        life.must("destroy --yes-i-mean prod")
+        assert "This was the rehearsal" in life.must("destroy --yes-i-mean prod").out
         assert cluster_in_question("restore latest --rehearse") == (what, spare_host)
     what, host = cluster_in_question("destroy")
     assert what == "the cluster" and host != spare_host

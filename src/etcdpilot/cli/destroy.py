@@ -68,11 +68,16 @@ def destroy(
         str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
     )
     nothing = f"No member of {chosen.wanted.name} runs."
-    terminal = Terminal(
-        lambda context, plan: confirm(context, meant),
-        call.format,
-        nothing,
-    )
+    was_rehearsal = False
+
+    def ask(context: ClusterContext, plan: Plan) -> None:
+        from etcdpilot.workflows.state.lost_site import is_rehearsed
+
+        nonlocal was_rehearsal
+        was_rehearsal = is_rehearsed(context.wanted, context.state)
+        confirm(context, meant)
+
+    terminal = Terminal(ask, call.format, nothing)
     destroyed = asyncio.run(workflow.destroy(chosen.file, chosen.state, frozenset(gone), terminal))
     if destroyed is None:
         return
@@ -85,6 +90,9 @@ def destroy(
     else:
         ways_text = data_text(ways_back(destroyed, gone))
         say(Remedy(kept_text(destroyed), ways_text, schedule_text(destroyed)))
+        if was_rehearsal:
+            kept = "What was kept has the original's data and CA keys: protect it, or delete it."
+            say(wrapped("! ", f"This was the rehearsal of {destroyed.cluster}. {kept}"))
 
 
 def state_back(destroyed: Destroyed) -> Remedy:
