@@ -18,6 +18,8 @@ pytestmark = pytest.mark.local
 def alone(folder, *login):
     """Run this member as a cluster of its own, and yield a function that runs etcdctl."""
     flags = re.findall(r"--(?:name|[a-z-]+-urls)=[^\s']+", (folder / "run").read_text())
+    # No former peer may reach it: that one would hear that it was removed, and exit.
+    flags = [re.sub(r"(listen-peer-urls=.*127.0.0).1", r"\1.2", flag) for flag in flags]
     url = dict(flag.split("=") for flag in flags)["--advertise-client-urls"]
     command = [f"{usual_etcd()}/etcd", *flags, f"--data-dir={folder}/data", "--force-new-cluster"]
 
