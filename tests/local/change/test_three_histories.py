@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from lab.support.etcd_versions import usual_etcd
-from lab.support.extent import long_case, only_long
+from lab.support.extent import long_case
 from lab.support.local import changing
 from lab.support.waits import until
 
@@ -66,7 +66,6 @@ def test_the_named_history_is_kept_although_another_stopped_one_is_longer(cluste
     assert set(re.findall(r"etcdpilot restore (etcd-\d):", ended.out)) == {"etcd-0", "etcd-2"}
 
 
-@only_long
 def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
     cluster = changing.Cluster.at(tmp_path)
     try:
