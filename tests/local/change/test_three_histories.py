@@ -87,5 +87,10 @@ def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
             asked = cluster.run("repair", "--yes", code=3)
             assert "--member etcd-1" in asked.err
             assert "can still write to etcd-0 and etcd-1" in asked.out + asked.err
+
+            # Now only its process has the data.
+            for file in second.glob("data/member/*/*"):
+                file.unlink()
+            assert "could not be compared" in cluster.run("apply", "--dry-run", code=3).out
     finally:
         cluster.close()

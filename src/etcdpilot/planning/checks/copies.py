@@ -251,12 +251,14 @@ def unseen_quorum_refusal(
 def unread_quorum_refusal(
     cut_off: Collection[str], affected: AffectedMembers, copies: Sequence[DataCopy]
 ) -> Refusal | None:
-    """Refuse to restart a member of another quorum, or to set its data aside, without a comparison.
+    """Refuse to restart a member of another quorum, or to replace its data, without a comparison.
 
     The members `cut_off` serve, but refuse our login, and no other member is connected to them.
+    Their data has users, so a directory without any write is not the one that they serve.
     """
-    touched = set(map(common_name, affected.set_aside | affected.starting))
-    compared = [copy for copy in copies if copy.fate is not Relation.UNKNOWN]
+    touched = set(map(common_name, affected.set_aside | affected.starting | affected.filled))
+    written = (copy for copy in copies if not copy.has_no_write)
+    compared = [copy for copy in written if copy.fate is not Relation.UNKNOWN]
     unread = [name for name in cut_off if not any(is_among(copy, (name,)) for copy in compared)]
     if not (names := touched.intersection(map(common_name, unread))):
         return None

@@ -348,20 +348,21 @@ def test_the_files_of_a_member_are_read_if_it_alone_refuses_the_login(other, is_
     assert gate.silent(places, evidence) == places[:1] * is_read
 
 
-@pytest.mark.parametrize("effect", ["set_aside", "starting"])
+@pytest.mark.parametrize("effect", ["set_aside", "starting", "filled"])
 @pytest.mark.parametrize(
-    ("fate", "is_connected", "is_refused"),
+    ("files", "is_connected", "is_refused"),
     [
-        (Relation.UNKNOWN, None, True),
-        (Relation.UNKNOWN, True, False),
-        (Relation.CONTAINS, None, False),
+        ({"fate": Relation.UNKNOWN}, None, True),
+        ({"fate": Relation.UNKNOWN}, True, False),
+        ({"fate": Relation.CONTAINS}, None, False),
+        ({"fate": Relation.CONTAINS, "has_no_write": True}, None, True),
     ],
 )
 async def test_a_quorum_that_refuses_the_login_is_not_touched_without_a_comparison(
-    monkeypatch, effect, fate, is_connected, is_refused
+    monkeypatch, effect, files, is_connected, is_refused
 ):
     members = replace(member(1), name=A), replace(refusing(2, is_connected=is_connected), name=B)
-    seen = copy(A, leader=1, url=A), replace(copy(B), fate=fate)
+    seen = copy(A, leader=1, url=A), replace(copy(B), **files)
     evidence = replace(cluster_evidence(), members=members, copies=seen)
     affected = AffectedMembers(**{effect: frozenset({B})})
     monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
