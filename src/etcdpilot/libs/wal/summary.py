@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -14,6 +15,10 @@ OF_MEMBERS = 1  # the type of an entry that changes the members
 LAST_ENTRIES = 64
 SMALL_ENTRY = 1024  # bytes; all that members write by themselves when they start is smaller
 MOST_ENTRIES = 4096  # then those that nobody asks for are dropped
+# The v2 request with which a leader before 3.6 sets the cluster version. It begins with its ID.
+SETS_VERSION = re.compile(
+    rb"\x08[\x80-\xff]*.\x12\x03PUT\x1a\x0a/0/version\x22.(3\.\d)\.", re.DOTALL
+)
 
 
 class EntryMark(NamedTuple):
@@ -47,6 +52,7 @@ class WalSummary:
     small: dict[int, bytes] = field(default_factory=dict)  # and of the small ones among the last
     marks: dict[int, EntryMark] = field(default_factory=dict)  # of the wanted and the last entries
     was_filled: bool = False  # the leader has replaced its database by a snapshot
+    version: str = ""  # the last cluster version that a v2 request has set, such as 3.5
 
     def drop_after(self, index: int) -> None:
         """Forget entries that raft has overwritten. They stay in the file."""
@@ -107,6 +113,8 @@ def add_entry(log: WalSummary, entry: bytes, wanted: Container[int]) -> None:
         log.requests[index] = data
     if len(data) <= SMALL_ENTRY:
         log.small[index] = data
+        if request := SETS_VERSION.match(data):
+            log.version = request[1].decode()
 
 
 def add_snapshot(log: WalSummary, term: int, index: int) -> None:

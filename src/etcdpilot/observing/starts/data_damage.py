@@ -182,7 +182,6 @@ def data_report(
     databases = [each for each in regular.values() if each.path == location.database]
     limit = WHOLE_DATABASE if has_crashed else SMALL_DATABASE
     database = read_once(location, databases, read, read_database, limit=limit)
-    version = database.progress.storage_version or database.progress.cluster_version
     start = read_once(location, snaps, read, raft_snapshot)
     is_behind = bool(database.damage) or database.applied < start.index
     may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
@@ -232,7 +231,7 @@ def data_report(
         unapplied_keys=tuple({key for keys in committed for key in keys}),
         unapplied=len(writes) if wal.last < unapplied.stop else None,
         has_v2_keys=has_v2_keys,
-        version=".".join(version.split(".")[:2]),
+        version=needed_release(database.progress, wal),
         in_the_way=in_the_way(location, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
         else (),
@@ -240,6 +239,20 @@ def data_report(
         if database.is_large
         else "",
     )
+
+
+def needed_release(progress: AppliedProgress, wal: WalReading) -> str:
+    """Return the minor release that the data needs, such as 3.5, or "" if that is not known.
+
+    An older binary replays the WAL before it refuses the data, and so can leave an earlier cluster
+    version in the database. A new cluster has the version 3.0 until its members have agreed on one.
+    """
+    stored = ".".join((progress.storage_version or progress.cluster_version).split(".")[:2])
+    if progress.storage_version or not stored:
+        return stored
+    logged = next((log.version for log in reversed(wal.files) if log.version), "")
+    needed = max(stored, logged)
+    return "" if needed == "3.0" else needed
 
 
 def named(files: dict[str, ListedFile], folder: str, suffix: str) -> list[ListedFile]:
