@@ -21,6 +21,7 @@ from lab.support import injection
 from lab.support.paths import ROOT
 from lab.support.programs import LabError, run
 
+UNIT_START_SECONDS = 90  # systemd's default for TimeoutStartSec
 _ENVIRONMENT = {
     "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "HOME": "/root",
@@ -194,7 +195,9 @@ class Host:
                     f"{self.name} did not answer on SSH within {within:.0f} s: {self._machine.console()}"
                 )
             time.sleep(0.01)
-        self.run("systemctl is-system-running --wait", check=False, timeout=within)
+        # Without a quorum etcd never gets ready, so the boot lasts until systemd gives up on it.
+        seconds = within + UNIT_START_SECONDS
+        self.run("systemctl is-system-running --wait", check=False, timeout=seconds)
 
     def delete_files(self) -> None:
         """Turn the host off and delete its files. It is not in use until `reset_files` or
