@@ -47,7 +47,10 @@ async def main(verb: str, file: str, state: str, *words: str) -> None:
             case "fill":
                 await fill(client, KEYS, SIZE)
             case "clear":
-                await client.kv.delete("/bulk/", prefix=True, timeout=60)
+                # In parts, because etcd gives a request only seven seconds.
+                for part in range(KEYS // 1000):
+                    await client.kv.delete(f"/bulk/{part:05}", prefix=True, timeout=60, repeat=True)
+                assert await client.kv.get(f"/bulk/{KEYS - 1:08}") is None
             case "compare":
                 print(json.dumps(asdict(await compared(Path(words[0]), client))))
 
