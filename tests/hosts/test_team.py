@@ -178,7 +178,8 @@ def test_a_timer_works_with_a_shared_state_and_others_see_its_results(three_host
     host = three_hosts.hosts[0]
     assert ETCD is not None
     host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix), ETCD.directory)
-    said = host.output_of(f"sh -c {shlex.quote(TIMER)} - {ETCDPILOT} {ETCD.directory} 2>&1")
+    script = f"sh -c {shlex.quote(TIMER)} - {ETCDPILOT} {ETCD.directory} 2>&1"
+    said = host.run(script, timeout=300).stdout
     log = host.journal("etcdpilot-upkeep-dev.service")
     assert "✓ backup" in log and "last copy" not in log, log
     assert " is left." in said, said
