@@ -65,6 +65,7 @@ def test_separate_clusters_become_the_chosen_one(three_hosts, tmp_path, ids):
 
 def test_a_binary_that_the_data_rejects_is_replaced(three_hosts, tmp_path):
     site = Tutorial(three_hosts, tmp_path, DEBIAN)
+    site.wait_for_cluster_version()
 
     def downgrade(program):
         site.stop()

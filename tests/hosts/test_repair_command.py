@@ -150,9 +150,7 @@ def test_a_package_has_started_three_clusters(site):
 
 @only_long
 def test_an_older_binary_was_installed(site):
-    # Until a new cluster has agreed on its version, any release accepts its data.
-    for host in site.hosts:
-        until(lambda host=host: '"cluster-version":"3.5"' in host.journal("etcd"), 60)
+    site.wait_for_cluster_version()
     site.stop()
     plain = f"sed -i '/^Environment=/d; s/--quota[^ ]* //' {USUAL.unit}; systemctl daemon-reload"
     site.hosts[2].run(f"{WITH_CONFIGURATION_FILE}; sed -i /quota/d /etc/etcd.yml; {plain}")

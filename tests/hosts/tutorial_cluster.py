@@ -45,6 +45,12 @@ class Tutorial(Site):
             self.hosts[0].run(f"/usr/sbin/etcdctl {options} {words}", check=False).returncode == 0
         )
 
+    def wait_for_cluster_version(self) -> None:
+        """Until a new cluster has left the version 3.0, any release accepts its data."""
+        agreed = re.compile(r'(set initial|updated) cluster version".*"3\.[1-9]')
+        for host in self.hosts:
+            until(lambda host=host: agreed.search(host.journal("etcd")), 60)
+
     def named(self, number: int) -> str:
         return self.layout.members.format(number=number)
 
