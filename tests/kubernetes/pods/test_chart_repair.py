@@ -112,6 +112,7 @@ def test_only_the_user_chooses_between_the_only_copy_and_a_quorum(namespace: Nam
     release = ChartRelease(namespace, 10)
     release.install("replicaCount=1")
     release.upgrade("initialClusterState=new")
+    namespace.kubectl("rollout", "status", "statefulset/etcd")
     eventually(lambda: "OK" in release.etcdctl(1, "put", "later", "1"))
     release.first_finding("2 different clusters")
     assert "--member etcd-0" in release.repair("--rebuild", code=3).stderr
