@@ -18,7 +18,9 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import subprocess
+from base64 import b64decode
 from dataclasses import dataclass
 
 from lab.generators.repair_table.traces import deviation
@@ -36,6 +38,7 @@ WRITES = 3  # to each cluster, for each `write`
 SNAPSHOT_COUNT = 10
 DRAFTED_RETENTION = "77h"
 USER_BY_HAND = "billing"
+SIDE = "side"  # the key that tells clusters with one ID apart
 
 
 def is_about_copies(sequence: Sequence) -> bool:
@@ -58,6 +61,7 @@ class CopiesRunner(Runner):
         self.names = sorted(agreed.members)
         self.output = ""  # of the last command
         self.has_drafts = False
+        self.forced = 0  # members that have begun a cluster of their own
 
     def live(self, sequence: Sequence) -> None:
         self.place.start(sequence)
@@ -86,6 +90,10 @@ class CopiesRunner(Runner):
                 self.draft(subject)
             case ("user-by-hand",):
                 assert self.etcdctl("user", "add", f"{USER_BY_HAND}:example"), "no user was added"
+            case ("force", name):
+                self.force(name)
+            case ("lock-out", name):
+                self.lock_out(name)
             case ("stop", *names):
                 machines.stop(names)
             case ("lose", *names):
@@ -96,6 +104,7 @@ class CopiesRunner(Runner):
                     "roll-back": machines.roll_back,
                     "start": machines.start,
                     "wipe": machines.wipe,
+                    "unlink": machines.unlink,
                     "return": machines.bring_back,
                     "hide": machines.hide,
                 }[fault]
@@ -192,12 +201,36 @@ class CopiesRunner(Runner):
         return header
 
     def clusters(self) -> dict[int, list[str]]:
-        """List the serving members of each cluster."""
+        """List the serving members of each cluster. The sides of a split get different IDs."""
         clusters = dict[int, list[str]]()
         for name in sorted(self.place.running()):
             if header := self.read(name):
-                clusters.setdefault(header["cluster_id"], []).append(name)
+                clusters.setdefault(header["cluster_id"] + self.side_of(name), []).append(name)
         return clusters
+
+    def side_of(self, name: str) -> int:
+        """Return the number that `force` gave to the history of this member, or 0."""
+        if not self.forced:
+            return 0
+        answer = until(lambda: self.ask(name, "get", SIDE, "--consistency=s", "-w", "json"), BOOT)
+        pairs = json.loads(answer).get("kvs")
+        return int(b64decode(pairs[0]["value"])) if pairs else 0
+
+    def force(self, name: str) -> None:
+        """Make a cluster of its own of this stopped member. It keeps the cluster ID."""
+        self.machines.force(name)
+        self.forced += 1
+        until(lambda: self.ask(name, "put", SIDE, str(self.forced)), BOOT)
+
+    def lock_out(self, name: str) -> None:
+        """Change the password of root in the cluster of this member. It must have no TLS."""
+        etcdctl = etcd_folder() / self.agreed.release / "etcdctl"
+        access = (f"--endpoints={self.place.client_url(name)}", f"--user={self.place.login()}")
+        change = shlex.join(
+            (str(etcdctl), *access, "user", "passwd", "root", "--interactive=false")
+        )
+        code, output = self.place.run(["/bin/sh", "-c", f"echo other | {change}"], BOOT)
+        assert code == 0, output
 
     def write(self) -> None:
         """Write to each cluster, and wait until the database of each serving member has it."""
@@ -236,14 +269,17 @@ class CopiesRunner(Runner):
             for path in sorted(self.place.state.glob("backups/*/*.db"))
         )
         values = ("get", "/orders/", "--prefix", "--print-value-only")
+        served = {}
+        for cluster, names in self.clusters().items():
+            answer = until(lambda name=names[0]: self.ask(name, *values), BOOT)
+            served[cluster] = frozenset(answer.split())
+            for name in names:  # its files may be deleted
+                writes[name] |= served[cluster]
         return Copies(
             {name: own for name, own in writes.items() if name not in away},
             {name: own for name, own in writes.items() if name in away},
             tuple(frozenset(each.split()) for each in backups),
-            {
-                cluster: frozenset(until(lambda x=names[0]: self.ask(x, *values), BOOT).split())
-                for cluster, names in self.clusters().items()
-            },
+            served,
         )
 
     def settings(self) -> Settings:

@@ -60,11 +60,20 @@ def hidden_majority(chance: Random, minority: str, majority: str) -> Iterator[st
     yield chance.choice((f"{REPAIR} --rebuild", "type recover quorum")) + f" {as_lost(majority)}"
 
 
+def forced_split(chance: Random, minority: str, majority: str) -> Iterator[str]:
+    other = chance.choice(majority.split())
+    yield from (f"image {minority}", f"stop {minority} {majority}")
+    yield from (f"force {minority}", f"force {other}", "write")
+    yield from perhaps(chance, 0.7, f"lock-out {minority}")
+    yield from perhaps(chance, 0.7, f"{chance.choice(('unlink', 'roll-back'))} {minority}")
+    yield from last_command(chance, *WITHOUT_CONSENT)
+
+
 def draw_copies(seed: int, *, hosts: bool = False) -> Sequence:
-    """Only `hosts` can be hidden from the controller."""
+    """Only `hosts` can be hidden from the controller, and only local members are forced."""
     chance = Random(f"copies {seed}")
     stories = [returned_majority, older_images, older_images, newer_backup, unapplied_edits]
-    story = chance.choice([*stories, hidden_majority] if hosts else stories)
+    story = chance.choice([*stories, hidden_majority if hosts else forced_split])
     first, *others = chance.sample([f"etcd-{number}" for number in range(3)], 3)
     lines = list(story(chance, first, " ".join(sorted(others))))
     has_auth = "user-by-hand" in lines or (story is unapplied_edits and chance.random() < 0.3)
@@ -73,4 +82,6 @@ def draw_copies(seed: int, *, hosts: bool = False) -> Sequence:
     release = chance.choice(RELEASES)
     if story not in (unapplied_edits, hidden_majority):  # two clusters have different tokens
         has_auth |= chance.random() < 0.3
+    if f"lock-out {first}" in lines:
+        has_tls, has_auth = False, True  # with TLS, etcdpilot needs no password
     return Sequence(release, 3, commands, Variant(has_tls, has_auth))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import subprocess
 from abc import ABC, abstractmethod
@@ -51,6 +52,10 @@ class Machines(ABC):
     def hide(self, name: str) -> None:
         """Cut only the controller off from it."""
         raise AssertionError("`hide` needs --hosts")
+
+    def force(self, name: str) -> None:
+        """Start it with `--force-new-cluster`."""
+        raise AssertionError("`force` needs local members")
 
     def writes(self, name: str) -> frozenset[str]:
         if name in self.lost:
@@ -107,6 +112,10 @@ class Machines(ABC):
         self.stop([name])
         self.shell(name, f"rm -rf {self.data(name)}/member")
 
+    def unlink(self, name: str) -> None:
+        """Delete its files, but not their directories, so that it keeps running."""
+        self.shell(name, f"rm -f {self.data(name)}/member/*/*")
+
 
 class LocalMachines(Machines):
     """A local member is always within reach. A lost one has no directory."""
@@ -139,6 +148,13 @@ class LocalMachines(Machines):
     def start(self, name: str) -> None:
         if name not in self.place.running():
             self.shell(name, f"cd {self.home(name)} && {{ setsid sh run >>etcd.log 2>&1 & }}")
+
+    def force(self, name: str) -> None:
+        home = self.home(name)
+        script = (home / "run").read_text().replace("--name=", "--force-new-cluster --name=")
+        self.shell(
+            name, f"cd {home} && {{ setsid sh -c {shlex.quote(script)} >>etcd.log 2>&1 & }}"
+        )
 
     def settings(self, name: str) -> str:
         pid = self.place.cluster.members().get(name)
