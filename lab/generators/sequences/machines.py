@@ -152,9 +152,7 @@ class LocalMachines(Machines):
     def force(self, name: str) -> None:
         home = self.home(name)
         script = (home / "run").read_text().replace("--name=", "--force-new-cluster --name=")
-        self.shell(
-            name, f"cd {home} && {{ setsid sh -c {shlex.quote(script)} >>etcd.log 2>&1 & }}"
-        )
+        self.shell(name, f"cd {home} && {{ setsid sh -c {shlex.quote(script)} >>etcd.log 2>&1 & }}")
 
     def settings(self, name: str) -> str:
         pid = self.place.cluster.members().get(name)

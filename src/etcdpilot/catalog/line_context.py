@@ -15,6 +15,7 @@ ANSWER = re.compile(r"range_response_count:(\d{1,12}) size:(\d{1,12})")
 DURATION = re.compile(r"(?:(\d{1,6})m)?(\d{1,9}(?:\.\d+)?)(m?s)")
 OWN_HOST = re.compile(r"localhost|127\.0\.|0\.0\.0\.0|\[::1?\]|/:")
 NEVER_HARMLESS = ("certificates", "dns", "other-clusters")
+UNKNOWN_PEER = re.compile("failed to find (?:remote peer|member)")
 
 
 def meaning(name: str, *values: str) -> Match:
@@ -22,12 +23,18 @@ def meaning(name: str, *values: str) -> Match:
 
 
 class LineContext:
-    """Remembers the last election and the last start of each member."""
+    """Remembers the last election and the last start of each member, and whether it is stopping."""
 
     def __init__(self) -> None:
         self._elected: dict[str, LogTime] = {}
         self._started: dict[str, tuple[tuple[str, ...], str]] = {}  # by source: who, and where
         self._had_data: dict[tuple[str, ...], tuple[LogTime, str]] = {}
+        self._stopping: set[str] = set()
+
+    def note_stop(self, source: str) -> None:
+        """Ignore its unknown peers until its next start: a member drops all peers as it stops."""
+        if len(self._stopping) < SOURCES:
+            self._stopping.add(source)
 
     def meanings(self, match: Match, record: LogRecord, source: str, time: LogTime) -> list[Match]:
         """Return what to count for this line. A start also stays a start."""
@@ -35,6 +42,12 @@ class LineContext:
             if len(table) > SOURCES:
                 table.clear()
         name = match.entry.id
+        if name == "stops":
+            self.note_stop(source)
+        elif name in ("begins", "serves"):
+            self._stopping.discard(source)
+        elif name == "stranger" and source in self._stopping and UNKNOWN_PEER.search(record.words):
+            return []
         if name == "slow-request":
             return [self._why_slow(record, source, time) or match]
         if name == "begins" and "member-initialized" in record.fields:

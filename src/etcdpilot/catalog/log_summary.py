@@ -48,6 +48,8 @@ VICTIM = re.compile(r"(?:Kill(?:ed)? process \d+ \(|oom-kill:\S{1,2000},task=)(\
 SYSTEMD = re.compile(r"(?:Start|Stopp)(?:ing|ed) (?!task)|\S+\.service: |-- |\[WARNING\] Depr")
 REFUSALS = 1000  # that are judged together
 SAMPLE = 300  # lines
+SOURCE_LENGTH = 100
+CLOSES = "closing etcd server"  # also without a signal, as inside k3s
 REFUSED = re.compile(r"rejected connection(?: on (client|peer))?|ignoring common name")
 OF_UNIT = re.compile(
     r"(?>\S*?(?:etcd|k3s|rke2|k0s))\S*\.service|Failed (?:at|with|to load) |Main process |[sS]tart "
@@ -112,6 +114,8 @@ class LogSummary:
         return result
 
     def _read(self, line: str) -> None:
+        if CLOSES in line:
+            self._context.note_stop(unwrap(line.strip()).source[:SOURCE_LENGTH])
         if (info := INFO.match(line)) and not self.is_message and " P {" not in line:
             self.has_levels = True
             if not (match_at_info(info[1]) or '"error":' in line):  # most lines end here, unparsed
@@ -156,7 +160,7 @@ class LogSummary:
         return None
 
     def _note(self, match: Match, record: LogRecord, envelope: Envelope) -> None:
-        time, source = parse_time(record.time[:40], self._now), envelope.source[:100]
+        time, source = parse_time(record.time[:40], self._now), envelope.source[:SOURCE_LENGTH]
         if self._since and time.at and not time.lacks and time.at < self._since:
             return
         refusal = REFUSED.search(record.words)

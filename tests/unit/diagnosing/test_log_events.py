@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.console.diagnosis import diagnosis_text
 from etcdpilot.console.diagnosis_json import diagnosis_document
 from etcdpilot.diagnosing.log_events import course_of
@@ -215,3 +216,12 @@ def test_an_unknown_peer_counts_only_while_the_member_is_not_stopping():
     assert not [each for each in events_in("m1", stop, NOW) if each.entry == "stranger"]
     again = [line(30, "starting an etcd server", level="info"), *[line(9, unknown)] * 2]
     assert [x.count for x in events_in("m1", stop + again, NOW) if x.entry == "stranger"] == [2]
+
+
+@pytest.mark.parametrize(("host", "count"), [("h1", 0), ("h2", 1)])
+def test_explain_ignores_the_unknown_peers_only_of_the_member_that_stops(host, count):
+    lines = [
+        "Jan 02 10:00:00 h1 etcd[7]: received terminated signal, shutting down...",
+        f"Jan 02 10:00:01 {host} etcd[7]: failed to find member 8e9e05c52164694d in cluster cdf8",
+    ]
+    assert LogSummary(lines).count_of("stranger") == count

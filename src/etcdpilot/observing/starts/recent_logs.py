@@ -14,9 +14,6 @@ from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.model.reports.log_events import LogEvent
 
 KILLED = ("status=9/KILL", "Failed with result 'signal'.")
-STOPS = ("closing etcd server", "signal; shutting down", "signal, shutting down")
-STARTS = ("starting an etcd server", "etcd Version:")
-UNKNOWN_PEER = ("failed to find remote peer in cluster", "failed to find member")
 HOUR = timedelta(hours=1)
 QUIET = timedelta(seconds=45)  # etcd repeats a lasting complaint at least every 30 seconds
 
@@ -26,7 +23,6 @@ def events_in(
 ) -> tuple[LogEvent, ...]:
     """Return causes before their consequences. The clock of the log is `ahead` of ours."""
     lines = without_own_kills(last_hour(lines, now + ahead))
-    lines = without_peers_at_shutdown(lines)
     tallies = [
         each
         for each in LogSummary(lines).ordered()
@@ -68,20 +64,6 @@ def without_own_kills(lines: Sequence[str]) -> list[str]:
         for at, line in enumerate(lines)
         if not (line.endswith(KILLED) and OWN_KILL in "".join(lines[max(at - 4, 0) : at]))
     ]
-
-
-def without_peers_at_shutdown(lines: Sequence[str]) -> list[str]:
-    """Leave out complaints about unknown peers while etcd stops: it has dropped all its peers."""
-    kept, is_stopping = [], False
-    for line in lines:
-        if not is_stopping:
-            is_stopping = any(each in line for each in STOPS)
-        elif any(each in line for each in STARTS):
-            is_stopping = False
-        elif any(each in line for each in UNKNOWN_PEER):
-            continue
-        kept.append(line)
-    return kept
 
 
 def last_hour(lines: Sequence[str], now: datetime) -> Sequence[str]:
