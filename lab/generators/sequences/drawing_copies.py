@@ -66,6 +66,7 @@ def forced_split(chance: Random, minority: str, majority: str) -> Iterator[str]:
     yield from (f"force {minority}", f"force {other}", "write")
     yield from perhaps(chance, 0.7, f"lock-out {minority}")
     yield from perhaps(chance, 0.7, f"{chance.choice(('unlink', 'roll-back'))} {minority}")
+    yield from perhaps(chance, 0.3, "type down --yes")
     yield from last_command(chance, *WITHOUT_CONSENT)
 
 

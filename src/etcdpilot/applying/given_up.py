@@ -99,7 +99,7 @@ async def note_stopped(
             if (host.data.has_member or name in rescued)
             and host.data.cluster_id != restore.cluster_id
         }
-        await judge_old_members(old, answers, restore.source, context)
+        await judge_old_members(old, rescued, answers, restore.source, context)
     # A recovery has judged them already. But a leader may have accepted more writes since, and a
     # copy of deleted files lacks the last ones.
     ranked = []
@@ -140,9 +140,16 @@ async def has_unread_volume(name: str, restore: Restore, context: StepContext) -
 
 
 async def judge_old_members(
-    old: Mapping[str, str], answers: LastAnswers, source: RestoreSource, context: StepContext
+    old: Mapping[str, str],
+    rescued: Mapping[str, str],
+    answers: LastAnswers,
+    source: RestoreSource,
+    context: StepContext,
 ) -> None:
-    """`old`: their cluster IDs, by name. A member that cannot be read may have any write."""
+    """Record which old members have writes that the source lacks. An unread one may have any.
+
+    `old` has their cluster IDs, and `rescued` the copies of deleted files, both by name.
+    """
     leaders = {name: x if (x := answers.leader_of(name)) in old else name for name in old}
     is_of_kubernetes = answers.is_of_kubernetes or source.programs.kubernetes
     ahead: dict[str, DataCopy] = {}
@@ -150,7 +157,9 @@ async def judge_old_members(
         status, copy = answers.statuses.get(name), DataCopy(name, old[name])
         is_unchanged = name in answers.unchanged
         is_further = status and status.is_leader and status.revision > source.revision
-        data = None if is_further and not is_unchanged else await files_of(name, context)
+        data = None
+        if is_unchanged or not is_further:
+            data = await files_of(name, context, rescued.get(name, ""))
         if data is None:
             ahead[name] = copy
         elif status and is_unchanged and data.log.written <= status.raft_index:
@@ -187,11 +196,15 @@ def as_answered(name: str, status: MemberStatus) -> DataCopy:
     return replace(copy, revision=status.revision, log=RaftLog(status.raft_term, status.raft_index))
 
 
-async def files_of(name: str, context: StepContext) -> DataReport | None:
+async def files_of(name: str, context: StepContext, copy: str = "") -> DataReport | None:
+    """Read the data directory of a stopped member, or else the `copy` of it at that path."""
     driver = context.driver(name)
+    place = driver.member_location()
+    if copy:
+        place = replace(place, data=copy, options={**place.options, "wal-dir": ""})
     with suppress(EtcdpilotError, TimeoutError):
         async with asyncio.timeout(READING_SECONDS), driver.at_data() as run:
-            data = await data_at(run, driver.member_location(), runs=False)
+            data = await data_at(run, place, runs=False)
         return data.value if isinstance(data, Known) else None
     return None
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.code_names import (
     BROKEN_CLIENT_URL,
@@ -180,6 +181,23 @@ def is_connected(member_id: str, evidence: ClusterEvidence) -> bool:
     return any(
         dict(metrics.connected).get(member_id, False) for metrics in metrics_of(evidence).values()
     )
+
+
+def may_serve_apart(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """Tell whether a member that refuses our login or TLS may serve as a second cluster.
+
+    It does not if a member that answers us is connected to it. Members that refuse us do not count
+    for that: they may be on its side.
+    """
+    refuses_login = member.denied is not None and isinstance(member.read, Known)
+    refuses_tls = member.signs.refuses_tls and not member.signs.lacks_leader
+    if isinstance(member.status, Known) or not (refuses_login or refuses_tls):
+        return False
+    answering, connected = statuses_of(evidence), set[str]()
+    for name, metrics in metrics_of(evidence).items():
+        if name in answering:
+            connected.update(peer for peer, is_active in metrics.connected if is_active)
+    return bool(answering) and not (member.entry and as_hex(member.entry.id) in connected)
 
 
 def members_of(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:

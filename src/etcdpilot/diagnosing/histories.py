@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.cluster_state import CLUSTER, may_serve_apart
 from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
@@ -110,10 +110,13 @@ def with_histories(earlier: list[Finding], evidence: ClusterEvidence) -> list[Fi
         split = split.instead(Remedy(split.remedy, edits=unwritten_strays(histories)))
     by_hand_too = in_containers(evidence) or isinstance(evidence.manager, Embedded)
     findings = [split]
+    apart = {member.name for member in evidence.members if may_serve_apart(member, evidence)}
     for finding in earlier:
         if finding.rule in MISLED:
             continue
-        if not chooses_history(finding, by_hand_too=by_hand_too):
+        if finding.rule == DISK_FAULT and finding.where in apart:
+            findings.insert(0, finding)
+        elif not chooses_history(finding, by_hand_too=by_hand_too):
             findings.append(finding)
         elif is_about_deleted_files(finding, evidence):
             save = Command("backup save rescued.db --member {}", finding.where)

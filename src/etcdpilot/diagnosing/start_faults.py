@@ -9,7 +9,13 @@ import stat
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import metrics_of, quorum_of, standing, statuses_of
+from etcdpilot.diagnosing.cluster_state import (
+    may_serve_apart,
+    metrics_of,
+    quorum_of,
+    standing,
+    statuses_of,
+)
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.diagnosing.unit_faults import (
@@ -61,6 +67,8 @@ class FailedMember:
     works: bool
     faults: tuple[Crash, ...] = ()
     loop: Crash | None = None  # how its runs end, if it is crash-looping
+    # It runs on deleted files, refuses us, and may be a second cluster.
+    hides_only_copy: bool = False
 
     @property
     def location(self) -> MemberLocation:
@@ -112,7 +120,7 @@ class FailedMember:
         A quorum can do without the deleted data of a member that takes no part.
         """
         is_spare = self.is_supported and not (self.works or self.examination.displaced)
-        return self.examination.is_detached and not is_spare
+        return self.hides_only_copy or (self.examination.is_detached and not is_spare)
 
     @property
     def is_spoiled(self) -> bool:
@@ -221,6 +229,8 @@ def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> Fail
     entry = member.entry if member else None
     name = member.name if member and entry and entry.name else examination.location.name
     failed = FailedMember(name, examination, entry, is_supported=False, works=works)
+    if examination.is_detached and member is not None and may_serve_apart(member, evidence):
+        failed = replace(failed, hides_only_copy=True)
     is_ours = entry is not None or names_listed_peer(failed, evidence)
     is_ours |= failed.is_empty and is_outsider(failed, evidence)  # a founder names only itself
     # The kubelet starts a stopped member again. Another one may have been stopped on purpose.

@@ -188,6 +188,29 @@ def rescuing(member: FailedMember) -> Advice:
     )
 
 
+def rescuing_without_login(member: FailedMember) -> Advice:
+    """Advise how to save the data that only a process has, which refuses our login or TLS."""
+    warning = (
+        "Do not restart it. It refuses etcdpilot, so it may be a second cluster with other keys."
+    )
+    if member.examination.displaced:
+        return Remedy(warning, "Stop its clients.", reattaching(member))
+    fetched = ", after you have fetched it to this machine:" if member.location.host else ":"
+    return Remedy(
+        warning,
+        DEADLINE,
+        copying_database(member),
+        f"Make a backup from the copy{fetched}",
+        Command("recover data rescued.db --out before-repair.db", selects=False),
+        "To compare both sides, let it accept the login and the certificate that the others accept.",
+        instruct(
+            "Or, to go on with the data of the others: stop its clients, copy its database again, and kill it.",
+            Act.STOP,
+        ),
+        "Then run: " + Command("doctor"),
+    )
+
+
 def copying_database(member: FailedMember) -> Remedy:
     return Remedy(
         f"{on_host(member)}, first copy its database, which may lack the last writes:",

@@ -25,6 +25,7 @@ from etcdpilot.diagnosing.start_remedies import (
     after_failed_join,
     remedy_for,
     rescuing,
+    rescuing_without_login,
     start_commands,
 )
 from etcdpilot.diagnosing.unit_remedies import service_edits
@@ -159,14 +160,7 @@ def finding(
     if member.failure and (member.loop or member.works) and not member.examination.unmounted:
         state = "is crash-looping"
     sentence = crash.sentence or "it exits with a line that etcdpilot does not know"
-    if crash.fault.spoils_data:
-        remedy: Advice = data_remedy(member, failed, evidence)
-    elif member.must_keep_running and not (member.works or member.examination.unmounted):
-        remedy = Remedy("Do not restart it: only its process has its data.", rescuing(member))
-    elif isinstance(evidence.manager, K0s) and is_failed_join(member, evidence) and crash.line:
-        remedy = after_failed_join(crash, member, evidence, evidence.manager)
-    else:
-        remedy = remedy_for(crash, member, evidence)
+    remedy = advice_for(member, crash, failed, evidence)
     source = "systemd" if crash.failure in failures() else "Its log"
     why = f"{source} says: {crash.line}" if crash.line else "Its host shows this."
     if crash.line and not member.works and is_unconfirmed(crash, member):
@@ -188,6 +182,22 @@ def finding(
         why,
         remedy,
     )
+
+
+def advice_for(
+    member: FailedMember, crash: Crash, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+) -> Advice:
+    """Advise how to correct a fault, or first how to save data that only the process has."""
+    if crash.fault.spoils_data:
+        return data_remedy(member, failed, evidence)
+    if member.must_keep_running and not member.examination.unmounted:
+        if member.hides_only_copy:
+            return rescuing_without_login(member)
+        if not member.works:
+            return Remedy("Do not restart it: only its process has its data.", rescuing(member))
+    if isinstance(evidence.manager, K0s) and is_failed_join(member, evidence) and crash.line:
+        return after_failed_join(crash, member, evidence, evidence.manager)
+    return remedy_for(crash, member, evidence)
 
 
 def is_unconfirmed(crash: Crash, member: FailedMember) -> bool:

@@ -75,6 +75,9 @@ def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
         cluster.run("down", "--yes")
         login = "--user=root:" + (cluster.state / "passwords/root").read_text().strip()
         first, second, _ = sorted(cluster.state.glob("members/*"))
+        subprocess.run(
+            ["cp", "-a", "--sparse=always", second / "data", tmp_path / "older"], check=True
+        )
         with alone(first, login) as ask_long, alone(second, login) as ask_short:
             ask_short("put", "/short", "1")
             for number in range(20):
@@ -88,9 +91,22 @@ def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
             assert "--member etcd-1" in asked.err
             assert "can still write to etcd-0 and etcd-1" in asked.out + asked.err
 
-            # Now only its process has the data.
+            # Now only its process has the data, and its directory has nothing of the split.
             for file in second.glob("data/member/*/*"):
                 file.unlink()
-            assert "could not be compared" in cluster.run("apply", "--dry-run", code=3).out
+            for file in tmp_path.glob("older/member/*/*"):
+                file.rename(second / "data" / file.relative_to(tmp_path / "older"))
+            for command in ("apply", "down"):
+                assert "DATA-021" in cluster.run(command, "--yes", code=3).err
+            assert "rescued.db" in cluster.run("repair", "--yes", code=1).err
+
+            cluster.run("backup", "save", "long.db", "--member", "etcd-0")
+            restored = cluster.run("restore", "long.db", "--yes")
+            assert "the data of etcd-1 was not read" in restored.out + restored.err
+            undo = re.search(
+                r"kv undo '' --backup (etcd-1:\S+-rescued)", restored.out + restored.err
+            )
+            cluster.run("kv", "undo", "", "--backup", undo[1], "--only-missing", "--yes")
+            assert "1" in cluster.run("kv", "get", "/short").out
     finally:
         cluster.close()

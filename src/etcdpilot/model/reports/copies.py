@@ -54,6 +54,7 @@ class DataCopy:
     runs: bool = False
     highest_revision: int | None = None  # that a stopped member can reach with its WAL
     is_damaged: bool = False
+    is_detached: bool = False  # its member runs on other files: they were deleted or moved
     has_no_write: bool = False
     is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
     # What a search for its newest keys has shown, by the name of the copy that was searched.

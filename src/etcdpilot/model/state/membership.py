@@ -109,13 +109,15 @@ class Membership:
     """Holds the state of every known member, as a plan sees it.
 
     The other fields come from an observation. `standings` says why members cannot be used, and
-    `is_proven` that a linearizable read has succeeded.
+    `is_proven` that a linearizable read has succeeded. `may_serve` has each voter of any cluster
+    that has answered a read, if only with a refusal, or that refuses our TLS.
     """
 
     states: tuple[tuple[str, MemberState], ...] = ()
     standings: tuple[tuple[str, Standing], ...] = field(default=(), compare=False)
     is_proven: bool = field(default=False, compare=False)
     is_listed: bool = field(default=True, compare=False)
+    may_serve: frozenset[str] = field(default=frozenset(), compare=False)
 
     @classmethod
     def of(cls, **states: MemberState) -> Membership:

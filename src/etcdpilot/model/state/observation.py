@@ -301,6 +301,11 @@ class EtcdObservation:
         return known_values(self.statuses)
 
     @property
+    def denying(self) -> list[str]:
+        """Name the members that have a quorum, but deny us their status."""
+        return [name for name, status in self.statuses if isinstance(status, Denial)]
+
+    @property
     def refusing(self) -> dict[str, LoginRefused]:
         """Return the members that refuse our login, by name.
 

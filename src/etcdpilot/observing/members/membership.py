@@ -52,7 +52,18 @@ def membership(
         standings=tuple(standings.items()),
         is_proven=trusted and inquiry.proves_quorum,
         is_listed=inquiry.is_listed,
+        may_serve=possibly_serving(observed, inquiry),
     )
+
+
+def possibly_serving(observed: EtcdObservation, inquiry: Inquiry) -> frozenset[str]:
+    """Name the members that may acknowledge writes, also as another side of a split."""
+    names = {name for name, status in observed.answers.items() if not status.is_learner}
+    names.update(observed.denying)
+    for member in inquiry.members:
+        if member.signs.refuses_tls and not member.signs.lacks_leader:
+            names.add(member.name)
+    return frozenset(map(plain_name, names))
 
 
 def first_inquiry(

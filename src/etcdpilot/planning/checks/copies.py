@@ -18,6 +18,7 @@ from etcdpilot.model.next_step import USE_REPAIR, Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, not_compared
+from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.histories import (
     History,
     contested,
@@ -34,6 +35,7 @@ from etcdpilot.model.state.returned import BEFORE, ReturnedMember
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 from etcdpilot.model.steps.steps import DisableService, KeepCopy, Step
 from etcdpilot.planning.checks.general_checks import cut_after, preceded_by
+from etcdpilot.planning.checks.stops import in_deleted_files
 
 WORKING = (MemberState.VOTING, MemberState.LEARNING)
 NOT_COMPARED = "it could not be compared with the other members, whose leader may overwrite it"
@@ -249,18 +251,26 @@ def unseen_quorum_refusal(
 
 
 def unread_quorum_refusal(
-    cut_off: Collection[str], affected: AffectedMembers, copies: Sequence[DataCopy]
+    apart: Sequence[MemberEvidence], affected: AffectedMembers, copies: Sequence[DataCopy]
 ) -> Refusal | None:
     """Refuse to restart a member of another quorum, or to replace its data, without a comparison.
 
-    The members `cut_off` serve, but refuse our login, and no other member is connected to them.
-    Their data has users, so a directory without any write is not the one that they serve.
+    The members `apart` refuse our login or TLS, so only their files can be compared, and only if
+    they run on those. One that refuses a login has users, so its files must show some write.
     """
     touched = set(map(common_name, affected.set_aside | affected.starting | affected.filled))
-    written = (copy for copy in copies if not copy.has_no_write)
-    compared = [copy for copy in written if copy.fate is not Relation.UNKNOWN]
-    unread = [name for name in cut_off if not any(is_among(copy, (name,)) for copy in compared)]
-    if not (names := touched.intersection(map(common_name, unread))):
+    names = set()
+    for member in apart:
+        name = common_name(member.name)
+        if name not in touched:
+            continue
+        own = [copy for copy in copies if is_among(copy, (name,))]
+        if any(copy.is_detached for copy in own):
+            return in_deleted_files(name).refusal
+        is_unread = all(copy.has_no_write or copy.fate is Relation.UNKNOWN for copy in own)
+        if member.denied and is_unread:
+            names.add(name)
+    if not names:
         return None
     what = f"The data of {listed(tuple(sorted(names)))} is in use, and could not be compared."
     why = "The login that the other members accept is refused there, so it may be a second cluster."

@@ -10,6 +10,7 @@ from dataclasses import replace
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import PromoteLearner
@@ -82,13 +83,15 @@ def stop_refusals(
 ) -> Iterator[Refusal]:
     """Refuse each stop or defragmentation that would destroy a member's perishable data.
 
-    The deleted files of a non-voter are exempt while there is a quorum, which can spare them.
+    The deleted files of a non-voter are exempt while there is a quorum, which can spare them. That
+    does not hold if it may serve as another side of a split.
     """
     promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
     for data in perishable:
         name, fate = data.member, first_decisive_effect(data, steps)
         votes = members.state_of(name) is MemberState.VOTING or name in promoted
-        if data.is_in_process and members.quorum.holds and not votes:
+        is_spare = members.quorum.holds and not votes and plain_name(name) not in members.may_serve
+        if data.is_in_process and is_spare:
             continue
         if fate is DataEffect.STOPS:
             yield data.refusal

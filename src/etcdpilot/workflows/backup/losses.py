@@ -53,6 +53,8 @@ async def start_survey(context: ClusterContext, inputs: PlanningInput) -> LossSu
     survey.returned = {
         name: True for name in members_with_former_data(inputs) if observed.reachable[name].runs
     }
+    if observed.etcd.answers:
+        survey.returned |= dict.fromkeys(observed.etcd.denying, True)
     add_running_voters(survey, context, inputs)
     return survey
 
@@ -131,9 +133,16 @@ async def loss_by_restore(
     survey.copies = {name: copy for name, copy in survey.copies.items() if name not in restored}
     survey.add(snapshot_row(source, manifest), Path(source.path))
     silent = hosts.keys() - survey.copies.keys() - restored
+    may_serve = silent & inputs.observed.membership.may_serve
+    unreadable = sorted(name for name in may_serve if hosts[name].runs_on_deleted_data)
+    silent -= set(unreadable)
     await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
-    serving = accepting_writes(survey)
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
+    for name in unreadable:
+        row = ListedCopy(name, CopyOrigin.MEMBER, runs=True, accepts_writes=True)
+        survey.copies[name] = replace(row, note="files deleted or moved")
+        present.append(row)
+    serving = accepting_writes(survey)
     is_in_doubt = not serving or (present[0].revision or 0) < source.revision
     if is_in_doubt or split_name(source.name):
         survey.reads_volumes = context.lock is not None and not present

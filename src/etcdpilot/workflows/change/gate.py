@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.cluster_state import may_serve_apart
 from etcdpilot.diagnosing.data import differences_in, different_data
 from etcdpilot.diagnosing.histories import split_finding, steps_to_give_up, ways_to_choose
 from etcdpilot.diagnosing.start_faults import failed_member, member_for
@@ -80,9 +81,9 @@ async def through_gate(
     held_back = until_history_is_chosen(plan, affected, evidence, consent)
     if held_back:
         return held_back
-    cut_off = [each.name for each in refusing_alone(evidence) if not each.signs.is_connected]
+    apart = [each for each in evidence.members if may_serve_apart(each, evidence)]
     refusal = checks.unseen_quorum_refusal(plan, affected, copies)
-    if refusal := refusal or checks.unread_quorum_refusal(cut_off, affected, copies):
+    if refusal := refusal or checks.unread_quorum_refusal(apart, affected, copies):
         return replace(plan, refusals=(refusal,))
     given_up = [each for each in copies if affected.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
@@ -411,13 +412,13 @@ async def managed_process(place: MemberLocation, context: ClusterContext) -> Sta
         host = await driver_of(context.wanted, place.name, context.hosts).inspect()
     except HostFailed:
         return unread(place)
-    return replace(unread(place), runs=host.runs)
+    return replace(unread(place), runs=host.runs, is_detached=host.runs_on_deleted_data)
 
 
 async def installed_process(member: InstalledMember, place: MemberLocation) -> StartEvidence:
     """Ask the host of an external member whether its etcd runs. No data is read."""
     examination = await examine(member.machine.run, place, with_data=False)
-    return replace(unread(place), runs=examination.runs)
+    return replace(unread(place), runs=examination.runs, is_detached=examination.is_detached)
 
 
 def place_after_edits(member: InstalledMember, steps: Sequence[object]) -> MemberLocation:

@@ -178,9 +178,8 @@ class Inventory:
         from etcdpilot.observing.starts.data_files import data_at
 
         data, runs = examination.data, bool(examination.runs)
-        without_place = ReadCopy(
-            DataCopy(failed_member(examination, self.evidence).name, "", runs=runs)
-        )
+        name = failed_member(examination, self.evidence).name
+        without_place = ReadCopy(DataCopy(name, "", runs=runs, is_detached=examination.is_detached))
         try:
             if isinstance(data, Unknown) and not examination.files:
                 async with self.shell(examination.location) as run:

@@ -31,7 +31,7 @@ from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, Repai
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, next_step
 from etcdpilot.workflows.repair.services import ServiceMembers
-from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, unmounted_under_member
+from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, blocking_disk_fault
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 UNKEPT_DATA = (EPHEMERAL_DATA, NO_PERSISTENT_VOLUME)
@@ -136,8 +136,8 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
     needs none, and a question without a repair among its answers. If all its repairs are adoptions,
     the adoption is returned unasked. Before the question about a lost host, that host is probed.
     """
-    if unmounted := unmounted_under_member(platform.diagnosis):
-        return ManualTask(unmounted, Remedy(f"Follow the finding {unmounted.rule}."))
+    if disk_fault := blocking_disk_fault(platform.diagnosis):
+        return ManualTask(disk_fault, Remedy(f"Follow the finding {disk_fault.rule}."))
     if not (platform.faults or platform.unfinished or platform.picture.is_rebuilding):
         return None
     step = await next_step(platform, platform.attempts)

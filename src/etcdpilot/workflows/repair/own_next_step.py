@@ -52,9 +52,9 @@ from etcdpilot.workflows.repair.own_symptoms import own_symptoms
 from etcdpilot.workflows.repair.space import with_space_forecast
 from etcdpilot.workflows.repair.symptoms import (
     INTERRUPTED,
+    blocking_disk_fault,
     cause_of,
     task_for,
-    unmounted_under_member,
 )
 
 MOST_REDIAGNOSES = 2  # the first may show that members have moved, which changes the goal
@@ -158,11 +158,11 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
     """Return a task if a person must act before any repair can be planned, or None.
 
     That is so if the state is outdated, unusable or not shared yet, the cluster does not exist or
-    is being destroyed, or a member runs without its disk.
+    is being destroyed, or a member runs with data that no repair can judge.
     """
-    desired, unmounted = diagnosis.evidence.desired, unmounted_under_member(diagnosis)
-    cause = unmounted or next(iter(diagnosis.findings), INTERRUPTED)
-    if desired is None or desired.outdated or unmounted:
+    desired, disk_fault = diagnosis.evidence.desired, blocking_disk_fault(diagnosis)
+    cause = disk_fault or next(iter(diagnosis.findings), INTERRUPTED)
+    if desired is None or desired.outdated or disk_fault:
         return ManualTask(cause, Remedy(cause.remedy))
     if desired.being_destroyed:
         refusal = desired.plan.refusals[0]

@@ -142,17 +142,17 @@ def blocks_rejoin(member: FailedMember) -> bool:
     )
 
 
-def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
-    """Return the finding about an unmounted disk, if a member runs on the directory below it.
+def blocking_disk_fault(diagnosis: Diagnosis) -> Finding | None:
+    """Return the finding about a running member whose data no repair can judge, if there is one.
 
-    No repair may trust what such a member serves.
+    Either it runs on the directory below an unmounted disk, and serves the wrong data. Or only its
+    process has its data, and it refuses us.
     """
-    if not any(
-        member.works and member.examination.unmounted
-        for member in failed_members(diagnosis.evidence)
-    ):
-        return None
-    return next((finding for finding in diagnosis.findings if finding.rule == DISK_FAULT), None)
+    faults = [finding for finding in diagnosis.findings if finding.rule == DISK_FAULT]
+    for member in failed_members(diagnosis.evidence):
+        if faults and (member.hides_only_copy or (member.works and member.examination.unmounted)):
+            return next((each for each in faults if each.where == member.name), faults[0])
+    return None
 
 
 def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:

@@ -4,11 +4,15 @@ from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
+import pytest
+
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
@@ -20,6 +24,7 @@ from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.observing.members.membership import membership
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import gate
@@ -104,6 +109,17 @@ def test_a_stop_that_the_data_would_not_survive(data, steps, states, outcome):
     members = inputs(states=states).observed.membership
     assert any(stops.stop_refusals(steps, members, [data])) == (outcome == "refused")
     assert any(stops.stop_warnings(steps, [data])) == (outcome == "warned")
+
+
+@pytest.mark.parametrize(
+    ("status", "is_refused"), [(Unknown("it hangs"), False), (LoginRefused("wrong password"), True)]
+)
+def test_a_member_that_serves_beside_the_quorum_is_not_spare(status, is_refused):
+    seen = inputs(states="dvv")
+    etcd = replace(seen.observed.etcd, statuses=((A, status),))
+    may_serve = membership(seen.wanted.roster, etcd, seen.recorded).may_serve
+    members = replace(seen.observed.membership, may_serve=may_serve)
+    assert any(stops.stop_refusals([RESTART], members, [FILES])) == is_refused
 
 
 def test_a_plan_says_that_an_empty_dir_is_not_kept():

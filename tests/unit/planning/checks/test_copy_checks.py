@@ -348,20 +348,39 @@ def test_the_files_of_a_member_are_read_if_it_alone_refuses_the_login(other, is_
     assert gate.silent(places, evidence) == places[:1] * is_read
 
 
+def connected_to_second(member):
+    metrics = replace(member.metrics.value, connected=((f"{refusing(2).entry.id:x}", True),))
+    return replace(member, metrics=Known(metrics))
+
+
+ALONE = replace(member(1, metrics={"connected": ()}), name=A)
+WITH_OTHER_CA = replace(refusing(2, refuses_tls=True), denied=None)
+UNREAD, READ = {"fate": Relation.UNKNOWN}, {"fate": Relation.CONTAINS}
+
+
 @pytest.mark.parametrize("effect", ["set_aside", "starting", "filled"])
 @pytest.mark.parametrize(
-    ("files", "is_connected", "is_refused"),
+    ("second", "files", "others", "codes"),
     [
-        ({"fate": Relation.UNKNOWN}, None, True),
-        ({"fate": Relation.UNKNOWN}, True, False),
-        ({"fate": Relation.CONTAINS}, None, False),
-        ({"fate": Relation.CONTAINS, "has_no_write": True}, None, True),
+        (refusing(2), UNREAD, [ALONE], ["CLU-002"]),
+        (refusing(2), UNREAD, [connected_to_second(ALONE)], []),
+        (
+            refusing(2, is_connected=True),
+            UNREAD,
+            [ALONE, connected_to_second(refusing(3))],
+            ["CLU-002"],
+        ),
+        (refusing(2), READ, [ALONE], []),
+        (refusing(2), READ | {"has_no_write": True}, [ALONE], ["CLU-002"]),
+        (refusing(2), READ | {"is_detached": True}, [ALONE], ["DATA-021"]),
+        (WITH_OTHER_CA, READ | {"is_detached": True}, [ALONE], ["DATA-021"]),
+        (WITH_OTHER_CA, UNREAD, [ALONE], []),
     ],
 )
-async def test_a_quorum_that_refuses_the_login_is_not_touched_without_a_comparison(
-    monkeypatch, effect, files, is_connected, is_refused
+async def test_a_quorum_that_refuses_us_is_not_touched_without_a_comparison(
+    monkeypatch, effect, second, files, others, codes
 ):
-    members = replace(member(1), name=A), replace(refusing(2, is_connected=is_connected), name=B)
+    members = *others, replace(second, name=B)
     seen = copy(A, leader=1, url=A), replace(copy(B), **files)
     evidence = replace(cluster_evidence(), members=members, copies=seen)
     affected = AffectedMembers(**{effect: frozenset({B})})
@@ -369,4 +388,4 @@ async def test_a_quorum_that_refuses_the_login_is_not_touched_without_a_comparis
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=PLAN))
     judged = await gate.through_gate(PLAN, Mock(), NO_CONSENT, Effort.NONE)
-    assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
+    assert [each.invariant for each in judged.refusals] == codes

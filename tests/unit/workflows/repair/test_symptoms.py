@@ -15,11 +15,11 @@ from etcdpilot.model.state.member_state import Standing
 from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.symptoms import (
+    blocking_disk_fault,
     blocks_rejoin,
     cause_of,
     cluster_symptoms,
     member_symptoms,
-    unmounted_under_member,
 )
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -143,7 +143,7 @@ def test_the_picture_has_the_faults_of_the_whole_cluster(diagnosis, changes):
 def test_a_member_that_serves_from_below_a_mount_point_is_distrusted(evidence, is_distrusted):
     disk = fault("DATA-021")
     diagnosis = diagnosed(evidence, fault(), fault("TLS-001"), disk)
-    assert unmounted_under_member(diagnosis) == (disk if is_distrusted else None)
+    assert blocking_disk_fault(diagnosis) == (disk if is_distrusted else None)
 
 
 @cases(
