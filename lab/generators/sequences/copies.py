@@ -218,9 +218,13 @@ class CopiesRunner(Runner):
 
     def force(self, name: str) -> None:
         """Make a cluster of its own of this stopped member. It keeps the cluster ID."""
+        # Another side would tell it that it was removed, and it would exit.
+        resumes = [self.place.suspend(other) for other in self.place.running()]
         self.machines.force(name)
         self.forced += 1
         until(lambda: self.ask(name, "put", SIDE, str(self.forced)), BOOT)
+        for resume in resumes:
+            resume()
 
     def lock_out(self, name: str) -> None:
         """Change the password of root in the cluster of this member. It must have no TLS."""

@@ -1,6 +1,7 @@
 """Each member has gone on alone after --force-new-cluster."""
 
 import re
+import signal
 import subprocess
 from contextlib import contextmanager
 
@@ -15,8 +16,11 @@ pytestmark = pytest.mark.local
 
 
 @contextmanager
-def alone(folder, *login):
-    """Run this member as a cluster of its own, and yield a function that runs etcdctl."""
+def alone(folder, *login, beside=()):
+    """Run this member as a cluster of its own. Yield a function that runs etcdctl, and the process.
+
+    The processes `beside` it pause for its start: it would exit if they said that it was removed.
+    """
     flags = re.findall(r"--(?:name|[a-z-]+-urls)=[^\s']+", (folder / "run").read_text())
     # No former peer may reach it: that one would hear that it was removed, and exit.
     flags = [re.sub(r"(listen-peer-urls=.*127.0.0).1", r"\1.2", flag) for flag in flags]
@@ -27,9 +31,16 @@ def alone(folder, *login):
         words = [f"{usual_etcd()}/etcdctl", *login, "--endpoints", url, *words]
         until(lambda: subprocess.run(words, input=b"other\n", check=False).returncode == 0, 60)
 
+    for other in beside:
+        other.send_signal(signal.SIGSTOP)
     with subprocess.Popen(command) as process:
         try:
-            yield ask
+            try:
+                ask("get", "any")
+            finally:
+                for other in beside:
+                    other.send_signal(signal.SIGCONT)
+            yield ask, process
         finally:
             process.terminate()
 
@@ -43,7 +54,7 @@ def cluster(tmp_path):
         cluster.run("down", "--yes")
         folders = sorted(cluster.state.glob("members/*"))
         for folder, writes in zip(folders, (5, 2, 1), strict=True):
-            with alone(folder) as ask:
+            with alone(folder) as (ask, _):
                 for _ in range(writes):
                     ask("put", f"/only/{folder.name}", "1")
         # Otherwise `up` would refuse to choose between them.
@@ -78,7 +89,10 @@ def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
         subprocess.run(
             ["cp", "-a", "--sparse=always", second / "data", tmp_path / "older"], check=True
         )
-        with alone(first, login) as ask_long, alone(second, login) as ask_short:
+        with (
+            alone(first, login) as (ask_long, process),
+            alone(second, login, beside=[process]) as (ask_short, _),
+        ):
             ask_short("put", "/short", "1")
             for number in range(20):
                 ask_long("put", f"/long/{number}", "1")
