@@ -153,7 +153,8 @@ def finding(
     )
     if crash.was_serving:
         state = "crashed"
-    if member.examination.runs and not member.log.crash and is_out_of_sight(member, evidence):
+    runs = member.examination.runs and not member.log.crash
+    if member.hides_only_copy or (runs and is_out_of_sight(member, evidence)):
         state = "runs, and may still serve, but has a fault"
     if member.works:
         state = "works alone" if crash.fault is StartFault.OTHER_CLUSTER else "runs with a fault"

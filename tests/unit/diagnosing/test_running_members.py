@@ -137,3 +137,13 @@ def test_a_snapshot_of_a_deleted_database_is_advised_only_where_it_works(release
     (advice,) = (str(each.remedy) for each in findings if each.rule == "DATA-021")
     assert ("backup save" in advice) == sends
     assert "30 s" in advice and "recover data" in advice
+
+
+def test_a_member_on_deleted_files_that_refuses_our_tls_may_be_a_second_cluster():
+    others = (member(number, metrics={"connected": ()}) for number in (1, 3))
+    refusing = dead(2, TLS_FAILED, handshake=Handshake("", HandshakeOutcome.WRONG_AUTHORITY))
+    start = replace(seen(2, SERVES, is_detached=True, open_database="/proc/9/fd/9"), runs=True)
+    evidence = cluster_evidence(refusing, *others, starts=(start,))
+    (found,) = (each for each in errors(evidence) if each.rule == "DATA-021")
+    assert "may still serve" in found.what
+    assert "cp /proc/9/fd/9 rescued.db" in str(found.remedy)
