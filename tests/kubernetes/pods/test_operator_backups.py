@@ -116,8 +116,8 @@ def test_a_request_that_fails_is_not_tried_in_every_round(demo: Operated):
     setback = demo.wait("the failure", lambda: demo.status.get("requestSetback"))
     assert setback["failures"] == 1 and "no-such-backup" in setback["what"]
     demo.annotate("request", None)
+    demo.wait("the end of the setback", lambda: "requestSetback" not in demo.status)
     demo.wait_until_healthy()
-    assert "requestSetback" not in demo.status
 
 
 def test_a_deleted_state_is_named_and_the_advice_brings_it_back(demo: Operated):
