@@ -185,13 +185,14 @@ class CopiesRunner(Runner):
 
     def ask(self, name: str, *words: str) -> str:
         """Return the answer of one member. A hidden one is asked on its own host, without TLS."""
-        words = ("--endpoints", self.place.client_url(name), "--command-timeout", "1s", *words)
+        patience = "5s" if self.place.login() else "1s"  # checking a password takes time
+        words = ("--endpoints", self.place.client_url(name), "--command-timeout", patience, *words)
         if name in self.machines.hidden:
             return self.machines.shell(name, f"etcdctl {' '.join(words)} 2>/dev/null; true")
         password = self.place.password_file(WRITER)  # also if only a draft has enabled auth
         has_login = password.exists() and not self.agreed.variant.tls
         login = f"{WRITER}:{password.read_text().strip()}" if has_login else ""
-        return self.place.etcdctl(self.agreed, "--dial-timeout", "1s", *words, login=login)
+        return self.place.etcdctl(self.agreed, "--dial-timeout", patience, *words, login=login)
 
     def read(self, name: str) -> dict[str, int]:
         """Return the header of a linearizable read; empty without a quorum."""
