@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of, undoing_drift
-from etcdpilot.diagnosing.start_faults import failed_members, is_full, ways_to_free_disk
+from etcdpilot.diagnosing.start_faults import failed_members, is_full
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
@@ -214,3 +214,11 @@ RULES = (
     unknown_options,
     changed_program,
 )
+
+
+def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
+    """Advise which files can be deleted from this member's disk, or `backup list` if unsearched."""
+    fillers = dict(evidence.fillers).get(name)
+    if fillers is None:
+        return Remedy("Kept copies of old data may fill it. To list them:", Command("backup list"))
+    return fillers.ways_to_free()

@@ -26,7 +26,6 @@ from etcdpilot.diagnosing.unit_faults import (
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.knowledge import Known
@@ -498,14 +497,6 @@ def is_full(examination: StartEvidence) -> bool:
     prepared = sum(file.size for file in examination.files if file.path.endswith(".tmp"))
     is_small = examination.free_bytes is not None and examination.free_bytes + prepared < WAL_FILE
     return is_small or examination.free_inodes == 0 or examination.free_bytes == 0
-
-
-def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
-    """Advise which files can be deleted from this member's disk, or `backup list` if unsearched."""
-    fillers = dict(evidence.fillers).get(name)
-    if fillers is None:
-        return Remedy("Kept copies of old data may fill it. To list them:", Command("backup list"))
-    return fillers.ways_to_free()
 
 
 def wrong_owner(member: FailedMember) -> str:

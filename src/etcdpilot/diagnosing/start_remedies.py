@@ -13,6 +13,7 @@ from etcdpilot.diagnosing.data_remedies import (
     start,
     stopping,
 )
+from etcdpilot.diagnosing.hosts import ways_to_free_disk
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import (
@@ -22,7 +23,6 @@ from etcdpilot.diagnosing.start_faults import (
     is_full,
     is_unfounded,
     member_for,
-    ways_to_free_disk,
 )
 from etcdpilot.diagnosing.unit_edits import (
     suspects,
