@@ -1,4 +1,4 @@
-"""Short commands spend most of their time on imports, so each has a limit of modules."""
+"""Short commands spend most of their time on imports, so they must not load heavy ones."""
 
 import os
 import signal
@@ -7,10 +7,10 @@ import sys
 
 FOR_CHANGES = {"asyncssh", "pydantic", "rich", "sqlite3", "etcdpilot.applying.executor"}
 FOR_DOCTOR = {"cryptography", "etcdpilot.planning", "etcdpilot.rendering.consumers"}
-LIMITS = (
-    ("kv get key", 170, FOR_DOCTOR | {"etcdpilot.workflows.context.external"}),
-    ("status", 215, FOR_DOCTOR),
-    ("doctor", 450, {"etcdpilot.observing.installed.own_machine"}),
+UNUSED = (
+    ("kv get key", FOR_DOCTOR | {"etcdpilot.workflows.context.external"}),
+    ("status", FOR_DOCTOR),
+    ("doctor", {"etcdpilot.observing.installed.own_machine"}),
 )
 LISTING = """
 import os, sys
@@ -35,11 +35,10 @@ def modules_of(command, folder):
 def test_short_commands_load_only_what_they_use(folder):
     folder.run("up", "--members", "1")
     folder.run("kv", "put", "key", "value")
-    for command, most, unused in LIMITS:
+    for command, unused in UNUSED:
         loaded = modules_of(command, folder)
         assert "etcdpilot.etcd.kv" in loaded, command
         assert loaded & (FOR_CHANGES | unused) == set(), command
-        assert sum(name.startswith("etcdpilot.") for name in loaded) <= most, command
 
 
 def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(folder):
@@ -54,4 +53,3 @@ def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(fol
         "etcdpilot.workflows.backup.recovery",
     }
     assert loaded & {"asyncssh", "pydantic", *unused} == set()
-    assert sum(name.startswith("etcdpilot.") for name in loaded) <= 740

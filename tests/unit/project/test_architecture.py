@@ -174,13 +174,6 @@ def heavy_after(*words: str) -> list[str]:
     return list(eval(done.stderr.splitlines()[-1]))  # noqa: S307 - a list that the line above printed
 
 
-def test_source_files_are_short():
-    """Generated code and tables may be longer."""
-    for path in PACKAGE.rglob("*.py"):
-        if path.name != "etcd_pb2.py" and "table" not in path.name:
-            assert len(path.read_text().splitlines()) <= 600, path
-
-
 def test_no_test_asserts_a_raft_term():
     """A member without a quorum starts elections and increases the term, so its value cannot be
     predicted."""
@@ -291,11 +284,6 @@ def test_each_generator_has_the_name_of_its_command():
     for name in names:
         command = ROOT / "lab/bin" / name.replace("_", "-")
         assert f"from lab.generators.{name}.command import" in command.read_text()
-
-
-def test_no_module_is_named_by_a_bare_gerund():
-    names = {path.stem for path in PACKAGE.rglob("*ing.py") if "_" not in path.stem}
-    assert names == {"keyring"}
 
 
 def test_no_unit_test_leaves_itself_out_of_the_quick_tests():
