@@ -19,6 +19,7 @@ from etcdpilot.console import conventions
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.console.secret_arguments import require_no_secrets
 from etcdpilot.etcd.probe_deadlines import probe_scale
+from etcdpilot.files.permissions import leave_shared_cache
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.progress import DownloadProgress, listener, report, route_listener
 
@@ -206,6 +207,7 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
     if os.environ.get("NO_COLOR"):
         ctx.color = False
     ctx.ensure_object(dict).update(file=file, state=state, output=output, unhealthy=None)
+    leave_shared_cache(state)
     listener.set(show_progress)
     route_listener.set(cache(show_route))  # each line once
     probe_scale()  # a bad value must not end a command halfway

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.on_host import HostDriver
+from etcdpilot.files.permissions import find_weakness
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.probe_listener import listening_here
@@ -51,7 +52,7 @@ class LocalDriver(HostDriver):
         if not binaries:
             return Absent()
         try:
-            return Known(version_of(Path(binaries) / "etcd"))
+            return Known(release_in(binaries))
         except SpecError as error:
             return Unknown(f"{error.what} {error.why}".strip())
 
@@ -79,7 +80,7 @@ class LocalDriver(HostDriver):
         if not binaries:
             return None
         release = self.wanted.version if binaries == self.member.paths.bin else None
-        return LastRun(release or version_of(Path(binaries) / "etcd"), programs=binaries)
+        return LastRun(release or release_in(binaries), programs=binaries)
 
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
@@ -110,3 +111,12 @@ class LocalDriver(HostDriver):
     async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
         """No firewall is between members of one machine."""
         return ""
+
+
+def release_in(directory: str) -> Version:
+    """Ask the etcd that a member has run before. SpecError if it cannot or must not be run."""
+    binary = Path(directory) / "etcd"
+    if weakness := find_weakness(binary):
+        what = f"{binary} is not run, because other users can change it."
+        raise SpecError(what, why=weakness.why, remedy=weakness.remedy)
+    return version_of(binary)

@@ -23,6 +23,9 @@ from etcdpilot.model.errors import Refused, SpecError
 
 # Directories, separated by colons, whose permissions are not checked.
 SAFE = "ETCDPILOT_SAFE_DIRECTORIES"
+# The units of earlier releases share this CacheDirectory. systemd gives all its files to the user
+# of each start, so their owner says nothing about who has written them.
+SHARED_CACHE = "/var/cache/etcdpilot"
 MOST_LINKS = 40  # as many as the kernel follows
 # O_PATH also opens directories that may be entered but not read. Not every system has it.
 DIRECTORY = os.O_DIRECTORY | os.O_NOFOLLOW | getattr(os, "O_PATH", os.O_RDONLY)
@@ -84,6 +87,17 @@ def make_private_directory(path: Path, what: str) -> None:
     require_trusted(path, what)
     make_directory(path)
     require_trusted(path, what, there=True)  # in /tmp, another user may have created it first
+
+
+def leave_shared_cache(state: str | None) -> None:
+    """Give a unit of an earlier release a cache in its state directory, to which its sandbox lets
+    it write. A lost state directory must stay missing, so that the run reports it."""
+    if Path(os.environ.get("XDG_CACHE_HOME", "")) != Path(SHARED_CACHE).parent:
+        return
+    if state and os.path.isdir(state):
+        os.environ["XDG_CACHE_HOME"] = str(Path(state, "cache").absolute())
+    else:
+        del os.environ["XDG_CACHE_HOME"]
 
 
 @contextmanager
@@ -159,6 +173,9 @@ def find_weakness(
         arrived = is_last
         if place in own_code() or any(Path(place).is_relative_to(each) for each in safe):
             continue
+        if place == SHARED_CACHE:
+            why = f"systemd gives {place} to each user who has a timer of an earlier etcdpilot."
+            return Weakness(place, why, "Use a directory of your own.")
         if status.st_uid not in trusted:
             return owned_by_another(place, status, is_last)
         if stat.S_ISLNK(status.st_mode):

@@ -44,7 +44,8 @@ from etcdpilot.model.etcd.processors import consent_for
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import HeldBy, Holder, LockState, Ours, Superseded, is_superseded
 from etcdpilot.model.state.observation import Machine, Process, ServiceObservation
-from etcdpilot.releases.local_binaries import PROCESSOR
+from etcdpilot.releases.local_binaries import PROCESSOR, require_trusted_programs
+from etcdpilot.rendering.local_script import programs_in
 
 STOP_SECONDS = 10.0
 LOG_LINES = 40
@@ -121,7 +122,7 @@ class LocalHost:
             if not is_shutting_down(process):
                 return
             await self.stop(unit)
-        refuse_sudo(self.home)
+        self._require_safe_start()
         # The shell starts the member in the background and ends, so that the member is not our
         # child.
         command = 'exec /bin/sh "$0" >>"$1" 2>&1 </dev/null &'
@@ -140,9 +141,16 @@ class LocalHost:
             )
 
     async def restart(self, unit: str, links: str = "") -> None:
-        refuse_sudo(self.home)  # before the member is stopped
+        self._require_safe_start()  # before the member is stopped
         await self.stop(unit)
         await self.start(unit)
+
+    def _require_safe_start(self) -> None:
+        """Its script may name another etcd than the cluster file, such as one in a former cache."""
+        refuse_sudo(self.home)
+        with suppress(OSError, ValueError):  # the start reports a damaged script
+            if programs := programs_in(self.script.read_text(errors="replace")):
+                require_trusted_programs(Path(programs))
 
     async def stop(self, unit: str) -> None:
         for number, patience in ((signal.SIGTERM, STOP_SECONDS), (signal.SIGKILL, STOP_SECONDS)):

@@ -162,8 +162,8 @@ class SshHost:
         self._forwarding = Forwarding(self.shell)
 
     async def tunnel(self, host: str, port: int) -> int:
-        """Forward a local port to `host:port`, as seen from this host, until it is closed. Clients
-        still need a certificate for etcd."""
+        """Forward a local port to `host:port`, as seen from this host, until it is closed. It
+        serves only this user."""
         return await self._forwarding.listen(host, port)
 
     async def socket_to(self, host: str, port: int) -> socket.socket:

@@ -12,6 +12,7 @@ import asyncssh
 
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.shell import Shell
+from etcdpilot.libs.private_ports import private_server
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.routes import NO_FORWARDING
 from etcdpilot.model.state.locks import printable
@@ -32,13 +33,10 @@ class Forwarding:
 
     async def listen(self, host: str, port: int) -> int:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with closing(writer), suppress(OSError):  # the client sees a closed connection
+            with suppress(OSError):  # the client sees a closed connection
                 await carry(await self._channel(host, port), reader, writer)
 
-        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            self._begin(serve(reader, writer))
-
-        server = await asyncio.start_server(accept, "127.0.0.1", 0)
+        server = await private_server(serve, self._begin)
         self._servers.append(server)
         return int(server.sockets[0].getsockname()[1])
 

@@ -12,7 +12,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.dialer import DETOURS, NOWHERE, Detour, by_way_of, no_connection
 from etcdpilot.kube.background import background_loop, begin
+from etcdpilot.libs.private_ports import private_server
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import EtcdpilotError
 
@@ -142,7 +143,7 @@ class PodRoutes:
         async def serve() -> None:
             await relay(stream, *await asyncio.open_connection(sock=ours))
 
-        self._keep(asyncio.ensure_future(serve()))
+        self._keep(serve())
         return theirs
 
     async def _listen(self, pod: str, port: int) -> asyncio.Server:
@@ -152,12 +153,10 @@ class PodRoutes:
             except OSError:
                 writer.transport.abort()
 
-        def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            self._keep(asyncio.ensure_future(serve(reader, writer)))
+        return await private_server(serve, self._keep)
 
-        return await asyncio.start_server(accept, "127.0.0.1", 0)
-
-    def _keep(self, task: asyncio.Future[None]) -> None:
+    def _keep(self, work: Awaitable[None]) -> None:
+        task = asyncio.ensure_future(work)
         self._relays.add(task)
         task.add_done_callback(self._relays.discard)
 

@@ -79,7 +79,7 @@ def service_text(job: Job) -> str:
         f"ExecStart={' '.join(command)}",
         *(ALWAYS if job.runs_always else ("TimeoutStartSec=6h", "Nice=10")),
         "NoNewPrivileges=yes",
-        *(strict(job.writable) if job.writable else ("ProtectSystem=full",)),
+        *(strict(job) if job.writable else ("ProtectSystem=full",)),
         "PrivateDevices=yes",
         "ProtectKernelTunables=yes",
         "ProtectKernelModules=yes",
@@ -106,15 +106,22 @@ def checksum_of(value: str) -> str:
     return f"{zlib.crc32(value.encode()):08x}"
 
 
-def strict(writable: tuple[str, ...]) -> tuple[str, ...]:
+def cache_of(user: str) -> str:
+    """Name a directory for this user alone: at each start, systemd gives it to the user of the
+    unit, with all that is in it."""
+    plain = re.sub(r"[^A-Za-z0-9.-]", lambda match: f"_{match[0].encode().hex()}", user or "root")
+    return f"etcdpilot-{plain}"
+
+
+def strict(job: Job) -> tuple[str, ...]:
     """The file system is read-only except for some directories. A missing one is ignored (-)."""
     return (
-        "CacheDirectory=etcdpilot",
+        f"CacheDirectory={cache_of(job.user)}",
         "CacheDirectoryMode=0700",
-        "Environment=XDG_CACHE_HOME=/var/cache",
+        f"Environment=XDG_CACHE_HOME=/var/cache/{cache_of(job.user)}",
         "ProtectSystem=strict",
         "ProtectHome=read-only",
-        *(f"ReadWritePaths={optional_path(path)}" for path in writable),
+        *(f"ReadWritePaths={optional_path(path)}" for path in job.writable),
         "ProtectKernelLogs=yes",
         "ProtectClock=yes",
         "ProtectHostname=yes",

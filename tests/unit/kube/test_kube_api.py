@@ -427,6 +427,19 @@ async def test_a_broken_forward_is_not_taken_for_a_closed_port(tmp_path, server)
         assert dialer.DETOURS[-1].address_for("etcd-0.etcd.other.svc", 2379) is None
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports the user")
+@pytest.mark.parametrize("is_own", [True, False])
+async def test_only_our_user_gets_a_forward_with_our_login(tmp_path, server, monkeypatch, is_own):
+    if not is_own:
+        monkeypatch.setattr("etcdpilot.libs.private_ports.user_between", lambda *_: 54321)
+    server.answers = [(500, {"message": "no kubelet"})]
+    with through_pods(client(tmp_path, server), "n"):
+        address = dialer.DETOURS[-1].address_for("etcd-0.etcd.n.svc", 2379)
+        with socket.create_connection(address) as connection, suppress(ConnectionResetError):
+            connection.recv(1)
+    assert any("/portforward" in each[1] for each in server.asked) == is_own
+
+
 async def test_a_plugin_does_not_get_our_passphrase(tmp_path, server, monkeypatch):
     monkeypatch.setenv("ETCDPILOT_PASSPHRASE", "secret")
     program = "import os; print('status: {token: %s}' % os.getenv('ETCDPILOT_PASSPHRASE', 'unset'))"

@@ -9,9 +9,7 @@ import hashlib
 import re
 import secrets
 import socket
-import sys
 import time
-from asyncio.trsock import TransportSocket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -26,7 +24,6 @@ from etcdpilot.state.directory import state_home
 LINK_SECONDS = 15 * 60
 SESSION_SECONDS = 12 * 3600
 LOOPBACK = re.compile(r"(127\.0\.0\.1|localhost|\[::1\])(:[0-9]{1,5})?")
-ESTABLISHED = "01"  # in /proc/net/tcp
 WHAT = "The directory with the logins of the dashboard"
 
 
@@ -133,37 +130,6 @@ def running_server(port: int | None) -> Logins:
         f"No dashboard runs on port {port}." if port else "No dashboard runs.",
         remedy=Remedy("Start one:", Command("dashboard")),
     )
-
-
-def user_of(connection: TransportSocket | socket.socket) -> int | None:
-    """The user whose program has opened this connection to the server. None if the system does not
-    say, as on macOS, or if it is closed: then it would count as one of root, or of another user who
-    has got its port."""
-    try:
-        ends = kernel_address(*connection.getpeername()), kernel_address(*connection.getsockname())
-        user = user_between(*ends)
-        connection.getpeername()  # fails if it was closed before
-    except OSError:
-        return None
-    return user
-
-
-def user_between(client: str, server: str) -> int | None:
-    for name in ("tcp", "tcp6"):
-        with suppress(OSError), Path("/proc/net", name).open() as connections:
-            for line in connections:
-                words = line.split()
-                is_this = words[1].endswith(client) and words[2].endswith(server)
-                if is_this and words[3] == ESTABLISHED:
-                    return int(words[7])
-    return None
-
-
-def kernel_address(host: str, port: int) -> str:
-    """As in /proc/net/tcp, and at the end of an IPv4 address in /proc/net/tcp6. The port alone is
-    not enough: another user can use the same one of 127.0.0.2."""
-    number = int.from_bytes(socket.inet_aton(host), sys.byteorder)
-    return f"{number:08X}:{port:04X}"
 
 
 def refusal(method: str, headers: Mapping[str, str]) -> str:

@@ -26,7 +26,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from etcdpilot.console.documents import dump
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.dashboard.access import SESSION_SECONDS, Logins, refusal, user_of
+from etcdpilot.features.dashboard.access import SESSION_SECONDS, Logins, refusal
 from etcdpilot.features.dashboard.actions import read_action
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.layout import (
@@ -58,6 +58,7 @@ from etcdpilot.features.dashboard.pages.timeline import history_document, plans_
 from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
 from etcdpilot.features.dashboard.pieces import error_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
+from etcdpilot.libs.private_ports import user_of
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.runs import request_stop

@@ -20,7 +20,7 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard import command
-from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins, user_of
+from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins
 from etcdpilot.features.dashboard.actions import (
     TITLES,
     DashboardAction,
@@ -37,6 +37,7 @@ from etcdpilot.features.dashboard.proposals import PlanForAction, digest
 from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.features.dashboard.server import FILES, PAGES
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.private_ports import user_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
