@@ -230,6 +230,7 @@ check: $(CHECKS)        ## check style, types, and the rules about imports
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
+	$(BIN)/python -m pytest -q tests/checks
 	$(BIN)/python -m pytest -q tests/unit/project/test_platform_seam.py
 
 format: $(CHECKS)       ## correct the style of the code

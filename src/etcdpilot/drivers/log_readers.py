@@ -47,6 +47,7 @@ printf '%s\n' "$lines" | sed -n "/^$2 /!s/^[^ ]* //p"
 # folders. There, each start of a container has a file of its own.
 READ_FILES = r"""
 files=$4 most=16777216
+# shellcheck disable=SC2086 # a pattern
 [ -z "$5" ] || files=$(IFS='' && ls -1dtr -- $5/*.log 2>/dev/null | tail -n 3)
 newest=$(printf '%s\n' "$files" | tail -n 1)
 [ -f "$newest" ] || exit 0
@@ -55,7 +56,7 @@ place=$(ls -Li -- "$newest") start=0
 [ "$place" != "$2" ] || [ "$size" -lt "$3" ] || start=$3
 [ $((size - start)) -le $most ] || start=$((size - most))
 rest() { tail -c +$((start + 1)) -- "$newest" | head -c $((size - start)); }
-printf '%s\0%s\0' "$place" $size
+printf '%s\0%s\0' "$place" $((size))
 if [ -n "$2" ]; then
     [ "$size" -eq "$start" ] || rest
 else

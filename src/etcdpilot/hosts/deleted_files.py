@@ -20,6 +20,7 @@ fi
 if [ -d /proc/1 ]; then # otherwise processes are hidden
     [ -d "/proc/$pid" ] && ! grep -q '^State:.Z' "/proc/$pid/status" || exit 0
 fi
+# shellcheck disable=SC2010 # it searches the targets of the links
 ls -l "/proc/$pid/fd" | grep -q /snap/db || { echo "process $pid has no database open" >&2; exit 1; }
 new=$kept.incomplete
 (umask 022 && mkdir -p -- "${new%/*}")

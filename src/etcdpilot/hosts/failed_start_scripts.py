@@ -67,6 +67,7 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
     # In a container, the file has another path. Its next start resolves the mounts again.
     if [ -n "$state" ] && [ "/proc/$pid/ns/mnt" -ef "/proc/${state% *}/ns/mnt" ]; then
         open=${open:-$(find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)')}
+        # shellcheck disable=SC2044 # these paths have no spaces
         for each in $(find "/proc/$pid/fd" -lname '*/member/snap/db'); do
             [ "$(id -u)" != 0 ] || [ "$each" -ef "$data/member/snap/db" ] || elsewhere=$(readlink "$each")
         done
@@ -85,7 +86,9 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
     database=$(readlink -m -- "$data/member/snap/db")
     state=${engine:+$("$engine" inspect -f '{{.State.Pid}} {{.RestartCount}}' "$container")}
     # etcd locks its database, also under another name or inside another program.
+    # shellcheck disable=SC2046 # a list of PIDs
     candidates=$(printf '/proc/%s/fd\n' $(pidof etcd; sed -n 's/^[0-9]*: FLOCK .* WRITE \([0-9]*\) .*/\1/p' /proc/locks))
+    # shellcheck disable=SC2086 # a list of paths below /proc
     for pid in $(find $candidates -lname '*/snap/db*' -o -lname '*.wal' | cut -d / -f 3 | sort -u); do
         # Twice, because etcd itself replaces its database when it gets a snapshot.
         life_of "$pid" && lost_files && { sleep 0.2; lost_files; } && still_runs "$pid" "$life" || continue
@@ -98,10 +101,12 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
     if [ -n "$pods" ]; then
         # A log is named after the number of all restarts. They go on if the run that has ended
         # began well after the boot, and after the last command that has touched the manifest.
+        # shellcheck disable=SC2086 # a pattern
         ended=$( (IFS='' && ls -1dtr -- $pods/*.log) | tail -n 2 | head -n 1)
         since=$(sed -n 's/^btime //p' /proc/stat
             stat -c %Z /etc/kubernetes/manifests/etcd.yaml /var/lib/rancher/*/agent/pod-manifests/etcd.yaml)
         began=$(date +%s -d "$(head -n 1 -- "$ended" | cut -d ' ' -f 1)")
+        # shellcheck disable=SC2086 # a list of times
         [ "$((began - 30))" -gt "$(printf '%s\n' $since | sort -n | tail -n 1)" ] &&
             count=$(ls -1 -- "${ended%/*}" | sed -n 's/\.log$//p' | sort -n | tail -n 1)
     elif [ -n "$engine" ] && [ -z "$unit" ]; then
@@ -177,6 +182,7 @@ of_file() {
 }
 if [ -n "$pods" ]; then
     # The previous container has its own file, and the previous pod its own directory.
+    # shellcheck disable=SC2086 # a pattern
     (IFS='' && ls -1dtr -- $pods/*.log) 2>/dev/null | tail -n 3 | while IFS= read -r each; do of_file "$each"; done
 elif [ -n "$engine" ] && [ -z "$unit" ] && lines=$(engine_log "$engine" --tail 4000 "$container" 2>/dev/null); then
     fields='{{.State.ExitCode}} {{.RestartCount}} {{.State.OOMKilled}} {{.State.Error}}'
@@ -233,6 +239,7 @@ stat -L --printf "file\0$listing\0" -- \
 if [ -e "$data/member/snap/db" ]; then
     inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null)
     # A file of another file system may have the same inode.
+    # shellcheck disable=SC2013 # a list of PIDs
     for pid in $(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:${inode:-[0-9]*} .*/\1/p" /proc/locks 2>/dev/null); do
         [ -r "/proc/$pid/fd" ] || [ -z "$inode" ] || say locked yes
         life_of "$pid" && has_open "$pid" "$data/member/snap/db" || continue

@@ -66,10 +66,11 @@ stop_unit() { # takes options of systemctl after the unit
         ! systemctl -q is-active -- "$each" || printf '%s\n' "$each" >>"$bound"
     done
     kill_suspended "$1"
-    systemctl -q stop --job-mode=ignore-dependencies ${2:-} -- "$1"
+    systemctl -q stop --job-mode=ignore-dependencies ${2:+"$2"} -- "$1"
 }
 start_unit() {
     systemctl -q reset-failed -- "$1" 2>/dev/null
+    # shellcheck disable=SC2046 # a list of units
     systemctl start --no-block -- "$1" $(cat -- "$bound" 2>/dev/null)
     rm -f -- "$bound"
 }
@@ -100,7 +101,9 @@ start_unit "$1"
 RESTART_POD = rf"""{FUNCTIONS}trap '' HUP PIPE
 ran=$(pod_process)
 ! grep -qs '^State:.T' "/proc/$ran/status" || ran=''
+# shellcheck disable=SC2030 # each part sets the same constants again
 ({STOP_ETCD}) && ({START_ETCD}) || exit
+# shellcheck disable=SC2031,SC2046 # one of these constants, and a list of PIDs
 [ -n "$ran" ] ||
     ! grep -Eqs 'etcd-servers=https://(127\.0\.0\.1|\[::1\]):2379$' "$manifests/kube-apiserver.yaml" ||
     end 30 $(processes_of kube-apiserver)
@@ -109,7 +112,7 @@ ran=$(pod_process)
 # These print the ID of the process, STARTING, or nothing.
 UNIT_PROCESS = rf"""
 systemctl show -p MainPID -p SubState -p Job -- "$1" | {{
-    while IFS== read -r name value; do
+    while IFS='=' read -r name value; do
         case $name in MainPID) pid=$value ;; SubState) state=$value ;; Job) job=$value ;; esac
     done
     case $pid:$state:$job in 0:auto-restart* | 0:*:) ;; 0:*) echo {STARTING} ;; *) echo "$pid" ;; esac

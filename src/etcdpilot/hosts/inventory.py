@@ -40,6 +40,7 @@ kill_suspended() {{
     pids=$(grep -ls '^State:.T' /proc/[0-9]*/status | cut -d / -f 3)
     frozen=$(systemctl show --value -p FreezerState -- "$1" | grep '^fr')
     [ -z "$frozen" ] || pids="$pids $(pidof etcd) $(systemctl show --value -p MainPID -- "$1")"
+    # shellcheck disable=SC2086 # a list of PIDs
     for pid in $(printf '%s\n' $pids | sort -u); do
         group=$(systemctl show --value -p ControlGroup -- "$1")
         cut -d : -f 3- "/proc/$pid/cgroup" | grep -qxF -- "$group" || continue
@@ -171,6 +172,7 @@ esac
 mains=" $pid "
 described=" $unit "
 [ -L /lib ] && packaged='' || packaged='/lib/systemd/system/*.service'
+# shellcheck disable=SC2013,SC2086 # names of units have no spaces, and $packaged is a pattern
 for file in $(
     grep -lsE '^\s*ExecStart\s*=.*/etcd([-.]?v?[0-9][^/ "]*)?("|\s|\\|$)' \
         /etc/systemd/system/*.service /run/systemd/system/*.service \

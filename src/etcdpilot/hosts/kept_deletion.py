@@ -67,6 +67,7 @@ require_unlocked() { # bbolt's lock also shows the processes that /proc hides
 inode_of_part() { inodes "$part" || :; }
 guard() {
     own=$(for_files inodes && for_parts inode_of_part) || exit
+    # shellcheck disable=SC2046,SC2086,SC2116 # it joins lines of numbers with spaces
     own=" $(echo $own $(inodes "$copy" "$copy/member")) "
     while [ $# -gt 0 ]; do
         snap=$1/member/snap
@@ -87,6 +88,7 @@ DELETE_KEPT = (
     GUARDS
     + r"""
 flush() { sync -- "$part" 2>/dev/null || sync -- "${part%/*}/" 2>/dev/null || sync; }
+# shellcheck disable=SC2086 # a pattern
 remove_folder() { [ ! -d "$part" ] || rmdir -- "$part"/$hex-$hex.wal "$part" 2>/dev/null || :; }
 for_parts of_kind database rm -f -- && for_parts flush && for_files rm -f -- && for_parts remove_folder || exit
 for folder in "$copy/member" "$copy"; do

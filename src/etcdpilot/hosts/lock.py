@@ -75,6 +75,7 @@ generation=0 of=- id=- name=
 [ ! -f "$known" ] || read -r generation of id name <"$known"
 own() { own=$1 own_of=$2 own_id=$3; }
 set -f
+# shellcheck disable=SC2086 # it splits the fields
 own ${4:-0 - -}
 set +f
 if [ "$of" = "$own_of" ] && [ "$generation" -ge "$own" ] && [ "$id" != "$own_id" ]; then

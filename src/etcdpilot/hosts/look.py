@@ -172,6 +172,7 @@ if [ -x "$etcd" ]; then
 fi
 
 [ "$#" -gt 0 ] || exit 0
+path=''
 for number in $texts; do
     eval "path=\${$number}"
     [ -f "$path" ] && say text "$number $(base64 -w 0 -- "$path")"

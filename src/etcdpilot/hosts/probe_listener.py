@@ -25,8 +25,10 @@ LISTEN = (
 place=$1 etcd=$2
 shift 2
 of_root "$etcd" || exit
+# shellcheck disable=SC2174 # only the last directory is private
 rm -rf -- "$place" && mkdir -p -m 700 -- "$place" && go_into_own "$place" || exit
 # The env of uutils passes no signal on, so the shell that kills etcd runs inside of it.
+# shellcheck disable=SC2046 # a variable, or none
 env -i PATH="$PATH" $(consent_for "$etcd" </dev/null) sh -c '
 exec 3<&0
 "$0" --data-dir data "$@" >log 2>&1 </dev/null &

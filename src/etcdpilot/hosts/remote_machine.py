@@ -73,6 +73,7 @@ send_process() {{
 service='' services='' sent=''
 for path; do send "$path"; done
 [ -n "$pattern" ] || exit 0
+# shellcheck disable=SC2013 # these paths have no spaces
 for path in $(grep -lsxE '{PROCESS_NAMES}' /proc/[0-9]*/comm); do
     path=${{path%/*}}
     if [ "$path/root" -ef / ]; then send "$path{PROCESS}"; else begin "$path{CONTAINED}"; fi
@@ -82,6 +83,7 @@ set -- {" ".join(UNITS[:-1])}
 for folder; do
     [ -d "$folder" ] || continue
     grep -lsE -- "$pattern" "$folder"/*.service "$folder"/*.service.d/*.conf
+    # shellcheck disable=SC2086 # a list of units
     printf '%s\n' "$folder"/*etcd*.service "$folder"/*.wants/*etcd*@*.service $services
 done |
     while IFS= read -r path; do

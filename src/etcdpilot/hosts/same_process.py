@@ -10,6 +10,7 @@ with them then fails, which says nothing about the member.
 SAME_PROCESS = r"""
 life_of() {
     { read -r life <"/proc/$1/stat"; } 2>/dev/null || life=''
+    # shellcheck disable=SC2086 # it splits the fields
     set -- ${life##*) }
     life=''
     [ $# -ge 20 ] && [ $(($7 & 4)) = 0 ] && life=${20}

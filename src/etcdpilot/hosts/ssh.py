@@ -45,6 +45,7 @@ STOP_SECONDS = 120.0
 # $1 the command, $2 the unit. A missing unit counts as stopped.
 STOP = rf"""{KILL_SUSPENDED}
 kill_suspended "$2"
+# shellcheck disable=SC2086 # a command with its options
 systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = not-found ] || exit
 [ "$1" = stop ] || sync -- /etc/systemd/system /etc/systemd/system/*/
 """

@@ -29,6 +29,7 @@ RENEW_SECONDS = 300.0
 FUNCTIONS = (
     POD_PROCESS
     + rf"""
+# shellcheck disable=SC2034 # only some scripts stop the control plane
 manifests={MANIFESTS} control_plane='{" ".join(CONTROL_PLANE)}'
 """
     + r"""
@@ -40,14 +41,14 @@ manifest_of() {
 }
 copies_of() {
     for pod; do
-        sign="^ *- +[\"']?(/\S*/)?$pod[\"']?\s*\$|\"?command\"?: *\[ *\"?(/\S*/)?$pod[]\",]|^\s*\"$pod\","
+        sign="^ *- +[\"']?(/\S*/)?${pod}[\"']?\s*\$|\"?command\"?: *\[ *\"?(/\S*/)?${pod}[]\",]|^\s*\"$pod\","
         if [ "$pod" = etcd ]; then
             port=$(sed -nE 's/^[^#]*listen-peer-urls=[^" ]*:([0-9]+).*/\1/p' "$(manifest_of etcd)" 2>/dev/null | tail -n 1)
             sign="^[^#]*listen-peer-urls=[^\" ]*:${port:-2380}\b"
         fi
         for copy in "$manifests"/*; do
             [ "$copy" = "$manifests/$pod.yaml" ] || [ ! -f "$copy" ] ||
-                grep -lE -- "$sign|^  name: *[\"']?$pod[\"']?\s*\$" "$copy"
+                grep -lE -- "$sign|^  name: *[\"']?${pod}[\"']?\s*\$" "$copy"
         done
     done
     return 0
@@ -95,7 +96,10 @@ end() {
 )
 
 # Changes nothing, and fails if a stop would be refused.
-CAN_STOP = FUNCTIONS + "refuse_copies etcd $control_plane\n"
+CAN_STOP = f"""{FUNCTIONS}
+# shellcheck disable=SC2086 # a list of names
+refuse_copies etcd $control_plane
+"""
 
 # Like the kubelet, it gives etcd 30 seconds.
 STOP_ETCD = (
@@ -103,6 +107,7 @@ STOP_ETCD = (
     + r"""
 refuse_copies etcd
 [ -f "$manifests/etcd.yaml" ] || [ -n "$(pod_process)" ] || exit 0
+# shellcheck disable=SC2046 # a PID, or none
 park etcd && sync -- /etc/kubernetes "$manifests" && systemctl try-restart kubelet && end 300 $(pod_process)
 """
 )
@@ -120,6 +125,7 @@ unpark etcd && sync -- "$manifests" && systemctl start kubelet
 RESTART_ETCD = (
     FUNCTIONS
     + r"""
+# shellcheck disable=SC2046 # a PID, or none
 unpark etcd && systemctl start kubelet && end 300 $(pod_process) && touch -a -c -- "$manifests/etcd.yaml"
 """
 )
@@ -129,6 +135,7 @@ STOP_CONTROL_PLANE = (
     CAN_STOP
     + r"""
 for each in $control_plane; do park "$each" || exit; done
+# shellcheck disable=SC2046,SC2086 # lists of names and of PIDs
 sync -- /etc/kubernetes && systemctl try-restart kubelet && end 30 $(processes_of $control_plane)
 """
 )
@@ -192,6 +199,7 @@ for each in $control_plane; do
     *) say parked "$each" ;;
     esac
 done
+# shellcheck disable=SC2086 # a list of names
 copies_of etcd $control_plane | while IFS= read -r each; do say copy "$each"; done
 say api "$(processes_of kube-apiserver)" kubelet "$(systemctl is-active kubelet)"
 [ -f "/etc/systemd/system/$1" ] && systemctl -q is-failed -- "$1" && say backup "$1"

@@ -18,6 +18,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 # hidden keys, and so does etcd 3.6, which would drop them.
 CHECK = r"""
 [ -x "$1" ] || { echo missing; exit 0; }
+# shellcheck disable=SC2086 # a command with its options, or none
 said=$(env -u ETCDCTL_API ${time_limit:-} "$@" 2>&1) || { printf '%s\n' "$said" | tail -n 1; exit 0; }
 for newest in "${4#--data-dir=}"/member/snap/*.snap; do :; done
 if [ -f "$newest" ] && LC_ALL=C grep -q '"Path":"/1/' "$newest"; then

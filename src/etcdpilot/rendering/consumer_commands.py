@@ -16,9 +16,11 @@ from etcdpilot.rendering.consumer_settings import coredns_zone, read_settings
 # Kubelet restarts a static pod if its manifest changes. After a change of certificates alone, the
 # process is ended, and kubelet starts it again.
 RESTART_API_SERVER = """\
+# shellcheck disable=SC2050 # the template fills in the second condition
 if systemctl cat -- {unit}.service >/dev/null 2>&1; then
     systemctl daemon-reload && systemctl restart -- {unit}.service
 elif [ {changed} = no ]; then
+    # shellcheck disable=SC2046 # a list of PIDs
     kill $(pidof kube-apiserver)
 fi"""
 
@@ -63,10 +65,12 @@ stays_connected() {{
 # take them from variables. An API server that answers only known users does not say whether it is
 # ready: it gets some time, and must be connected.
 CHECK_API_SERVER = r"""pid=$(pidof -s kube-apiserver) || { echo 'kube-apiserver does not run'; exit 1; }
-read -r up _ </proc/uptime && read -r life </proc/$pid/stat && set -- ${life##*) } && shift 19
+# shellcheck disable=SC2086 # it splits the fields
+read -r up _ </proc/uptime && read -r life <"/proc/$pid/stat" && set -- ${life##*) } && shift 19
 age=$((${up%%.*} - $1 / $(getconf CLK_TCK)))
 [ $(($(date +%s) - age)) -ge $((SINCE - 1)) ] || { echo 'kube-apiserver has not restarted yet'; exit 1; }
-flag() { tr '\0=' '\n\n' </proc/$pid/cmdline | sed -n "/^--$1\$/{n;p;}" | grep -x '[0-9a-fA-F.:]*' | tail -n 1; }
+# shellcheck disable=SC2020 # both characters become newlines
+flag() { tr '\0=' '\n\n' <"/proc/$pid/cmdline" | sed -n "/^--$1\$/{n;p;}" | grep -x '[0-9a-fA-F.:]*' | tail -n 1; }
 address=$(flag 'bind[-_]address') port=$(flag 'secure[-_]port')
 case $address in '' | 0.0.0.0 | ::) address=127.0.0.1 ;; *:*) address=[$address] ;; esac
 address=$address:${port:-6443}
@@ -77,6 +81,7 @@ case $said in
 ok) ;;
 *Unauthorized* | *Forbidden*)
     [ $age -ge 15 ] || { echo 'kube-apiserver has just started'; exit 1; }
+    # shellcheck disable=SC2034 # without endpoints, nothing reads them
     pids=$pid who='kube-apiserver has'
     stays_connected ;;
 *) echo "kube-apiserver is not ready at $address: $said"; exit 1 ;;
@@ -120,6 +125,7 @@ COREDNS_QUESTION = r"""for pid in $pids; do
             printf "$3" | dd bs=512 iflag=fullblock status=none >&3 &&
             dd bs=512 count=1 status=none <&3' ask "$host" "${{place##*:}}" \
             '\1\1\0\0\0\1\0\0\0\0\0\0\024'"$name"'{zone}\0\0\1\0\1' | od -An -tu1 -j 3 -N 1 2>/dev/null)
+        # shellcheck disable=SC2050 # the template fills it in
         [ {falls_through} = no ] || continue
         [ $((${{flags:-2}} % 16)) != 2 ] || {{ echo "CoreDNS at $place cannot answer from etcd"; exit 1; }}
     done
@@ -185,7 +191,7 @@ def check_after_update(consumer: ConsumerSpec, settings: str, *, restarted: bool
         return patroni_check(consumer, settings, restarted=True)
     if consumer.check or not consumer.pauses:
         return check
-    return f"{check}\n[ $? = 0 ] || exit 1\n{patronictl(consumer, CONNECTS)}"
+    return f"{{\n{check}\n}} || exit 1\n{patronictl(consumer, CONNECTS)}"
 
 
 def checks_only_service(consumer: ConsumerSpec, settings: str) -> bool:

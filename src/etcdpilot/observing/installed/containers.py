@@ -53,6 +53,7 @@ Inspected = Mapping[str, Any]
 INSPECT = r"""
 inspected() { # twice, because one that is removed after the listing makes `inspect` fail
     for _ in 1 2; do
+        # shellcheck disable=SC2086 # a command with its options, and a list of IDs
         shown='' && ids=$(timeout 10 "$1" $3) && { [ -z "$ids" ] || shown=$(timeout 10 "$1" "$2" inspect $ids); }
         case $? in 0 | 124 | 127) break ;; esac
     done

@@ -55,6 +55,7 @@ FAILED_CONTAINERS = (
     OWN_ENGINE
     + r"""
 [ -e /run/docker.pid ] && {
+    # shellcheck disable=SC2086 # a list of IDs
     idle=$(timeout 1 docker ps -q -n 50 -f status=created -f status=exited) && [ -n "$idle" ] &&
         printf 'containers\0%s\0' "$(timeout 1 docker inspect -f '{{.Name}} {{.State.Error}}' $idle)"
 } 2>/dev/null

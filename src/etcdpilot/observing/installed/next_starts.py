@@ -47,7 +47,9 @@ compare_start() {
     set -f
     IFS='
 '
+    # shellcheck disable=SC2086 # one path in each line
     [ -z "$files" ] || stat -L --printf 'changed\0%.3Z %n\0' -- $files || say changed inf
+    # shellcheck disable=SC2086 # one need in each line
     check_needs $needed
     set --
     for each in $needed; do

@@ -13,7 +13,8 @@ PLACES = ("/", "/root", "/opt", "/opt/etcd", "/data", "/srv", "/var/lib", "/var/
 SEARCH = r"""
 disks=$(findmnt -rn -o TARGET -t ext2,ext3,ext4,xfs,btrfs,zfs,f2fs | grep -vE '^/(run/|var/lib/(docker|kubelet)|$)')
 for depth in 5 8; do
-    timeout 3 find / $disks -xdev -maxdepth $depth \( -path '/usr/*' ! -path '/usr/local*' -o -name '.?*' \
+    # shellcheck disable=SC2086 # a list, in which findmnt has escaped spaces
+    timeout 3 find / $disks -xdev -maxdepth "$depth" \( -path '/usr/*' ! -path '/usr/local*' -o -name '.?*' \
         -o -path '/var/lib/container*' -o -name overlay2 -o -path /var/log/pods \) -prune \
         -o -type d -path '*/member/wal' -printf 'data %U %h\0' \
         -o -type f \( -name nohup.out -o -path '*etcd*.log' -o -path '*etcd*.out' \) ! -perm -002 \

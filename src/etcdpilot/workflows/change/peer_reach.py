@@ -27,7 +27,7 @@ ADVERTISED = "initial-advertise-peer-urls"
 SECONDS = 3.0
 # $1 address, $2 port, $3 seconds. A failure counts only if it repeats.
 CONNECT = r"""
-for attempt in 1 2; do
+for _ in 1 2; do
     said=$(LC_ALL=C timeout "$3" bash -c 'echo began; : <"/dev/tcp/$0/$1"' "$1" "$2" 2>&1) && exit
     case $?:$said in
     124:began*) failure=SILENT ;;
