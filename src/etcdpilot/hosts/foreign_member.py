@@ -6,21 +6,31 @@ Every script can be repeated. Contents go through stdin, because they may hold s
 import asyncio
 import io
 import json
+from collections.abc import Sequence
 
 from etcdpilot.hosts.inventory import KILL_LEADERLESS, KILL_SUSPENDED
 from etcdpilot.hosts.member_data import VACATE, MemberData
 from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
+from etcdpilot.hosts.supervisord import REREAD, STATUS, has_pending_edit, with_status
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SetAside, SwapEdit
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.edits import (
+    AccessEdit,
+    BinaryEdit,
+    FileEdit,
+    MemberEdit,
+    ServiceEdit,
+    SetAside,
+    SwapEdit,
+)
+from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
-from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.installed import FileRole, InstalledMember
 from etcdpilot.releases.binaries import replacement_for
 from etcdpilot.releases.glibc import ASK_GLIBC, parse_glibc
 
@@ -264,10 +274,53 @@ class ForeignMember:
         if self.installed.engine:
             await self.tell_engine("start")
         elif isinstance(manager, Supervisord):
-            for command in (manager.update, manager.start):
-                await self.run_command("starting etcd", '"$@" || :', command)
+            if (await self.with_present_group(manager)).shares_group:
+                await self.require_start_alone()
+            else:
+                await self.run_command("starting etcd", '"$@" || :', manager.update)
+            await self.run_command("starting etcd", '"$@" || :', manager.start)
         else:
             await self.run("starting etcd", self.script(START_UNIT, START_ETCD), self.unit)
+
+    async def with_present_group(self, manager: Supervisord) -> Supervisord:
+        """Ask again what runs in its group: a program may have started since the diagnosis."""
+        status = await self.run("asking supervisord", STATUS, manager.client, manager.config)
+        manager = with_status(manager, status)
+        if manager.running is None:
+            host = self.installed.machine.name
+            what = f"supervisord on {host} does not say which programs run."
+            remedy = Remedy("Start supervisord if it is down. To check:", manager.telling("status"))
+            raise HostFailed(host, what, remedy=remedy)
+        return manager
+
+    async def require_start_alone(self, edits: Sequence[MemberEdit] = ()) -> None:
+        """Refuse a start with these edits if supervisord would stop or start other programs for it.
+
+        It loads a changed file only for a whole group. A start without that would use other
+        options than those that were checked.
+        """
+        member = self.installed
+        if not isinstance(member.manager, Supervisord):
+            return
+        manager = await self.with_present_group(member.manager)
+        if not manager.shares_group:
+            return
+        paths = {each.path for each in member.files if each.role is FileRole.SUPERVISOR}
+        files = [each for each in edits if isinstance(each, FileEdit)]
+        why = "supervisord loads a change only by restarting the whole group."
+        if not any(each.path in paths for each in files):
+            changed = await self.run("asking supervisord", REREAD, manager.client, manager.config)
+            if not has_pending_edit(manager, changed):
+                return
+            why += " The group has a change that is not loaded yet. Undo it, or load it."
+        steps = Remedy(
+            *(each.wording for each in files),
+            "A member with lost or damaged data must not start: give it `autostart=false` until it is repaired.",
+            f"Run this on {member.machine.name}. " + manager.group_update,
+            "Then run: " + Command("repair", again=True),
+        )
+        what = f"{member.name} shares the supervisord group {manager.group} with other programs."
+        raise Refused(what, why=why, remedy=steps, code="I2")
 
     def script(self, for_unit: str, for_static_pod: str) -> str:
         if self.unit or isinstance(self.installed.manager, Kubeadm):
@@ -297,6 +350,7 @@ class ForeignMember:
         if self.installed.engine and not self.unit:
             await self.tell_engine("restart")
         elif isinstance(self.installed.manager, Supervisord):
+            await self.require_start_alone()
             await self.stop()
             await self.start()
         else:

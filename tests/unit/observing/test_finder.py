@@ -226,6 +226,12 @@ def test_on_this_machine_the_child_of_another_program_is_left_alone(machine, par
     assert len(find_members(machine)) == count
 
 
+def test_advice_names_what_an_update_of_the_group_stops_and_starts(machine):
+    supervised(machine, "command=/bin/etcd --data-dir /d\n[group:g]\nprograms=kv, other")
+    machine.outputs["echo complete"] = "g:kv  FATAL\ng:web  RUNNING\ncomplete\n"
+    assert "stops g:web, and starts g:other" in str(only(machine).manager.with_changes)
+
+
 def test_supervisord_is_asked_only_if_root_alone_can_change_its_files(machine):
     supervised(machine, "command=/bin/etcd --data-dir /%(program_name)s\n[group:g]\nprograms=kv")
     member = only(machine)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Manager
 
 OWN_START = Command.shell("START-COMMAND", remark="# your own, with its usual user")
@@ -15,6 +16,10 @@ class Supervisord(Manager):
 
     config: str = "/etc/supervisor/supervisord.conf"
     client: str = "supervisorctl"
+    # The others in its group:
+    running: tuple[str, ...] | None = None  # None: supervisord has not said
+    autostarted: tuple[str, ...] = ()
+    is_beside_etcd: bool = False  # one of the running ones is an etcd
     is_outside_systemd = True
 
     def telling(self, verb: str) -> Command:
@@ -27,7 +32,7 @@ class Supervisord(Manager):
 
     @property
     def elsewhere(self) -> Manager:
-        return replace(self, unit="")
+        return Supervisord("", self.config, self.client)
 
     @property
     def allows_repair(self) -> bool:
@@ -46,14 +51,43 @@ class Supervisord(Manager):
         return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property
+    def group(self) -> str:
+        return self.unit.partition(":")[0]
+
+    @property
+    def shares_group(self) -> bool:
+        """Tell whether `update` may stop or start another program."""
+        return self.running != () or bool(self.autostarted)
+
+    @property
     def update(self) -> Command:
         """Only `update` reads supervisord's own files again. It takes the name of a group."""
-        group = replace(self, unit=self.unit.partition(":")[0])
-        return group.telling("update").doing(Act.RESTART)
+        update = replace(self, unit=self.group).telling("update")
+        if self.is_beside_etcd:
+            return update.doing(Act.RESTART, Act.STOP_ALL)
+        return update.doing(Act.RESTART)
+
+    @property
+    def group_update(self) -> Remedy:
+        """Say what else `update` stops and starts, and bring back what runs without `autostart`."""
+        if not self.shares_group:
+            return Remedy(self.update)
+        effects, start = [], None
+        if self.running is None:
+            effects.append("stops any other program of its group")
+        elif self.running:
+            effects.append(f"stops {listed(self.running)}")
+            start = Command.shell("{} -c {} start {}", self.client, self.config, self.running)
+        if idle := tuple(each for each in self.autostarted if each not in (self.running or ())):
+            effects.append(f"starts {listed(idle)}")
+        warning = (
+            f"If the group's configuration has changed, `update` also {', and '.join(effects)}:"
+        )
+        return Remedy(warning, self.update, start)
 
     @property
     def with_changes(self) -> Remedy:
-        return Remedy(self.update, self.restart)
+        return Remedy(self.group_update, self.restart)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.hosts.programs import NOT_OF_ROOT
+from etcdpilot.hosts.supervisord import STATUS, with_status
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process
@@ -28,6 +29,7 @@ from etcdpilot.rendering.process_options import flag_options
 
 Section = Mapping[str, str]  # with the key `file` for the file that has it
 NAME = "SUPERVISOR_PROCESS_NAME"
+TRUE = ("true", "yes", "on", "1")
 
 
 def supervised_members(
@@ -103,9 +105,7 @@ def of_program(
     children: Mapping[str, Process],
 ) -> Iterator[InstalledMember]:
     program, file = title.removeprefix("program:"), sections[title]["file"]
-    groups = (
-        x for x in sections if program in re.split(r"[\s,]+", sections[x].get("programs", ""))
-    )
+    groups = (each for each in sections if program in programs_of(sections[each]))
     group = next(groups, title).partition(":")[2]
     names = {"program_name": program, "group_name": group, "process_num": "0"}
     names |= {"here": posixpath.dirname(file), "host_node_name": host_name(machine)}
@@ -115,10 +115,15 @@ def of_program(
     process, words = children.get(name), tuple(shlex.split(section.get("command", "")))
     if not (words and (process or "etcd" in title + section["command"])):
         return
+    manager = replace(
+        daemon,
+        unit=name if name == group else f"{group}:{name}",
+        autostarted=tuple(autostarted_beside(program, group, sections)),
+    )
     member = InstalledMember(
         f"supervisord program {name}",
         {},
-        replace(daemon, unit=name if name == group else f"{group}:{name}"),
+        manager,
         LogSource(file=log_of(machine, name, section, common)),
         machine,
         user=section.get("user", ""),
@@ -138,7 +143,24 @@ def of_program(
         "checking owners", NOT_OF_ROOT, *sorted(used)
     ):
         member = replace(member, manager=Unmanaged(pid=process.pid if process else 0))
+    else:
+        status = machine.ask("asking supervisord", STATUS, daemon.client, daemon.config)
+        manager = with_status(manager, status)
+        is_beside_etcd = any(each.rpartition(":")[2] in children for each in manager.running or ())
+        member = replace(member, manager=replace(manager, is_beside_etcd=is_beside_etcd))
     yield launched(member, launch)
+
+
+def programs_of(group: Section) -> list[str]:
+    return re.findall(r"[^\s,]+", group.get("programs", ""))
+
+
+def autostarted_beside(program: str, group: str, sections: Mapping[str, Section]) -> Iterator[str]:
+    """Yield the other programs that start when supervisord loads this group."""
+    for other in programs_of(sections.get(f"group:{group}", {})):
+        autostart = sections.get(f"program:{other}", {}).get("autostart", "true")
+        if other != program and autostart.lower() in TRUE:
+            yield other if other == group else f"{group}:{other}"
 
 
 def variables_in(section: Section) -> dict[str, str]:
@@ -147,7 +169,7 @@ def variables_in(section: Section) -> dict[str, str]:
 
 
 def log_of(machine: MachineAccess, name: str, section: Section, common: Section) -> str:
-    is_joined = section.get("redirect_stderr", "").lower() in ("true", "yes", "on", "1")
+    is_joined = section.get("redirect_stderr", "").lower() in TRUE
     stream = "stdout" if is_joined else "stderr"
     path = section.get(f"{stream}_logfile", "AUTO")
     if path.upper() == "AUTO" and "childlogdir" in common:  # anybody could put a file into /tmp

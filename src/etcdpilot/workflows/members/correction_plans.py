@@ -28,7 +28,7 @@ from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.installed.start_needs import obstacles_on_host
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.planning.commands.corrections import correction_plan
+from etcdpilot.planning.commands.corrections import correction_plan, start_refusal
 from etcdpilot.planning.commands.external_members import with_newcomer
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.planning_input import look
@@ -49,6 +49,9 @@ async def plan_corrections(context: ClusterContext, edits: Sequence[MemberEdit])
     started = {x for step in context.done if isinstance(step, CorrectMembers) for x in step.members}
     waiting = [x for x in members if x.correction.edits and x.correction.name not in started]
     for member in waiting:
+        installed = next(filter(member.correction.target.is_for, context.installed))
+        if not start_refusal(member):  # otherwise no person should start it either
+            await ForeignMember(installed).require_start_alone(member.correction.edits)
         if member.correction.rejoins:
             context.wanted = with_newcomer(context.wanted, member.correction.name, member.peer_urls)
     if context.wanted != inputs.wanted:

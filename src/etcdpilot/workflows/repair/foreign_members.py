@@ -43,6 +43,7 @@ from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
@@ -298,14 +299,19 @@ class ForeignMembers:
             remedy = Remedy(f"Remove {matched.name}, and let it rejoin later:", REPAIR)
             yield Repair(cause, remedy, Command("member remove {}", name))
         elif is_decided or member.seat is Seat.VOTER:
-            edits: list[MemberEdit] = []
-            for finding in own:
-                if not finding.facts.is_guess:
-                    edits += finding.facts.about(matched.installed).edits
-            edits += (*edits_before_start(matched.installed), Rejoin(target_of(matched.installed)))
+            edits = self.edits_before_rejoin(matched.installed)
+            edits.append(Rejoin(target_of(matched.installed)))
             yield Repair.by_edits(cause, f"Let {matched.name} rejoin", edits)
         elif any(each.facts.rules_out_data for each in own):  # it may have been removed on purpose
             yield from repairs_in_place(own)
+
+    def edits_before_rejoin(self, member: InstalledMember) -> list[MemberEdit]:
+        """Return the corrections that a rejoin makes too: all that are no guess."""
+        edits: list[MemberEdit] = []
+        for finding in self.editable:
+            if not finding.facts.is_guess:
+                edits += finding.facts.about(member).edits
+        return [*edits, *edits_before_start(member)]
 
     def renewals(self, cause: Finding) -> Iterator[Repair]:
         """Yield the repairs for unusable certificates: issuing them again, and then an adoption.

@@ -65,6 +65,8 @@ class ServiceRebuild(HostRebuild):
 
     async def carry_out(self, state: LockedState) -> None:
         """Run the rebuild with all hosts locked, and note what the user must do afterwards."""
+        for name, member in self.supervisor.members.items():
+            await ForeignMember(member).require_start_alone(self.edits.get(name, ()))
         members = () if self.run.dry_run else self.supervisor.members.values()
         async with machines_locked(member.machine for member in members) as self.locks:
             await super().carry_out(state)

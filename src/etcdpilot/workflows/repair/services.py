@@ -12,6 +12,7 @@ from itertools import chain
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import DISK_FAULT, NO_LOGIN
@@ -315,6 +316,14 @@ class ServiceMembers(ForeignMembers):
             if member and member.manager.can_start:
                 old[returned.name] = member
         return old
+
+    async def would_help(self, repair: Repair) -> bool:
+        """Also refuse a removal if the later rejoin would restart a group of supervisord."""
+        for member in self.members:
+            if member.installed and member.name in repair.rejoining:
+                edits = self.edits_before_rejoin(member.installed)
+                await ForeignMember(member.installed).require_start_alone(edits)
+        return await super().would_help(repair)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Make a repair: add hosts, adopt, end old members or rebuild.
