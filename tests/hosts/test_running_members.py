@@ -36,9 +36,11 @@ def test_a_member_that_has_started_without_its_volume_is_not_healthy(lab, tmp_pa
         for words in (("status",), ("repair", "--yes")):
             assert "not mounted" in site.run(*words, *selecting([host]), code=1).stdout
 
-        save, *on_host, _ = lines_of(first)
+        save, look, move, *_, switch, _ = lines_of(first)
         site.run(*save.split()[1:])
-        host.run(" && ".join(on_host))
+        assert "snap/db" in host.output_of(look)
+        assert host.run(move, check=False).returncode and host.pids("etcd")
+        host.run(switch)
         site.run("repair", "--yes", *selecting([host]))
         assert "kept" in host.output_of(f"{ETCDCTL} get key")
     finally:

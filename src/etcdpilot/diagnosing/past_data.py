@@ -245,8 +245,9 @@ def started_without_mount(past: PastData) -> Iterator[Finding]:
     remedy = Remedy(
         "To get the earlier keys back, first save what was written since:",
         Command("backup save since.db"),
+        "Mount each disk elsewhere, and check that it still has the data: a mount hides the present data.",
         instruct(
-            "Then stop all members, mount that disk again, add it to /etc/fstab, and start them.",
+            "Only then stop all members, mount it in its old place, add it to /etc/fstab, and start them.",
             Act.STOP_ALL,
             Act.START,
         ),

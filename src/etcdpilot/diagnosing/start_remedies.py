@@ -11,7 +11,6 @@ from etcdpilot.diagnosing.data_remedies import (
     on_host,
     reloading,
     start,
-    stopping,
 )
 from etcdpilot.diagnosing.hosts import ways_to_free_disk
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
@@ -36,6 +35,7 @@ from etcdpilot.diagnosing.unit_remedies import (
     service_edits,
     unit_repair,
 )
+from etcdpilot.diagnosing.unmounted_disks import mount_remedy
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import (
@@ -52,6 +52,7 @@ from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.spec.other_managers import Supervisord
 
 OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
 SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
@@ -69,6 +70,8 @@ def start_commands(
     ):
         return evidence.manager_of(member.location.name).with_changes
     manager = evidence.manager_of(member.location.name)
+    if isinstance(manager, Supervisord) and is_edited:
+        return manager.with_changes
     if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):
         # It probably runs, and waits for its back-off or for an API server.
         return Remedy(Command.shell("systemctl restart {}", manager.unit).doing(Act.START))
@@ -86,20 +89,7 @@ def start_commands(
 def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """For a fault that is not in its data."""
     if member.examination.unmounted:
-        stop = (
-            Command("member stop {}", member.name)
-            if evidence.managed
-            else stopping(member, evidence)
-        )
-        return Remedy(
-            Remedy(SAVE, instruct("Stop all members with this finding:", Act.STOP_ALL), stop)
-            if member.works
-            else None,
-            f"{on_host(member)}, mount it. If the disk is gone for good, remove its line in "
-            "/etc/fstab or its mount unit instead.",
-            Command.shell("mount {}", member.examination.unmounted),
-            "Then run: " + Command("doctor"),
-        )
+        return mount_remedy(member, evidence)
     if crash == member.loop and not crash.line:
         return Remedy(
             evidence.manager.stopped_by or OF_HOST, "Its log:", member.location.log.command

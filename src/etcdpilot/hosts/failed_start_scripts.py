@@ -51,12 +51,23 @@ below_mount() { # saves three programs for each directory above the data
     done
     return 1
 }
+say_unmounted() { # with its declaration, in the words of a mount unit
+    say unmounted "$1"
+    if mount_unit=$(grep -lFx "Where=$1" /etc/systemd/system/*.mount); then
+        say declared "$(grep -E '^(Where|What|Type|Options) *=' "${mount_unit%%"$newline"*}")"
+    else
+        say declared "$(for column in What=SOURCE Type=FSTYPE Options=OPTIONS; do
+            printf '%s=' "${column%=*}"
+            findmnt --fstab -fn -o "${column#*=}" -M "$1"
+        done)"
+    fi
+}
 for path in "$data" "$wal"; do
     path=$(readlink -m -- "$path")
     printf '%s\n' "$mounts" | below_mount "$path" || continue
     while [ -n "$unit$file$pods$engine" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
         if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
-            findmnt -M "$path" || ! findmnt -M /proc || say unmounted "$path" >&3
+            findmnt -M "$path" || ! findmnt -M /proc || say_unmounted "$path" >&3
         fi 3>&1 >/dev/null
         path=${path%/*}
     done

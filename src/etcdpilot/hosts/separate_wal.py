@@ -25,7 +25,8 @@ REQUIRE_MOVABLE = r"""
     exit 1
 }
 [ ! -d "$1" ] || [ "$(stat -c %d -- "$1")" = "$(stat -c %d -- "$1/..")" ] || {
-    echo "$1 is a mount point, in which etcd cannot create a new WAL. Mount the disk one directory higher." >&2
+    echo "$1 is a mount point, in which etcd cannot create a new WAL." \
+        "Mount the disk one directory higher, unless that would hide other files, such as the data." >&2
     exit 1
 }
 """

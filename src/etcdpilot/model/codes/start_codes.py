@@ -139,7 +139,8 @@ START_CODES: dict[str, Explanation] = {
         "etcd crashes when it cannot write its WAL or its database. Without its disk, it may start on the empty "
         "directory below the mount point. If its files are deleted or moved, it serves them until it stops.",
         IS_DOWN,
-        "Free space, or mount or repair the disk, then start the member. Keep its database and its WAL.",
+        "Free space or repair the disk, then start the member. Keep its database and its WAL. Before you mount a "
+        "disk over data, mount it elsewhere and look. If it is empty, move the data onto it, one member at a time.",
     ),
     "DATA-022": Explanation(
         "The data of a container is not on a persistent volume",

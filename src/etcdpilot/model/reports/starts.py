@@ -108,6 +108,19 @@ class MemberLocation:
 
 
 @dataclass(frozen=True, slots=True)
+class DeclaredDisk:
+    """Describes a file system as fstab or a mount unit declares it. What is unknown is empty."""
+
+    source: str = ""
+    kind: str = ""
+    options: str = ""
+    is_unit: bool = False
+
+
+UNKNOWN_DISK = DeclaredDisk()
+
+
+@dataclass(frozen=True, slots=True)
 class Crash:
     """Describes one reason why etcd exits or cannot start, with the log line that shows it.
 
@@ -284,6 +297,7 @@ class StartEvidence:
     unit: UnitReport = field(default_factory=UnitReport)
     is_read_only: bool = False  # the file system of its data, outside its sandbox
     unmounted: str = ""  # a mount point above its data that the host declares, but does not use
+    declared_disk: DeclaredDisk = UNKNOWN_DISK  # what belongs there
     resume: tuple[str, ...] = ()  # if it is suspended: the command that kills or resumes it
     is_detached: bool = False  # the database that its process has open is not at its path
     open_database: str = ""  # if that was deleted: its path below /proc

@@ -7,6 +7,7 @@ import re
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -20,6 +21,7 @@ from etcdpilot.model.reports.starts import (
     DAMAGES,
     LATER,
     DataReport,
+    DeclaredDisk,
     LogReport,
     MemberLocation,
     StartEvidence,
@@ -144,6 +146,9 @@ def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEv
     has_process = unit.properties.get("MainPID", "0") != "0"
     bad = (said[word] for word in ("role", "bad", "state", "barrier"))
     displaced = "" if location.is_data_guessed else min(said["displaced"], default="")
+    unmounted, declared = min(
+        zip_longest(said["unmounted"], said["declared"], fillvalue=""), default=("", "")
+    )
     return StartEvidence(
         location,
         log_in(said, location),
@@ -162,7 +167,8 @@ def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEv
         used_files=tuple(map(failed_start_scripts.listed_file, said["used"])),
         unit=unit,
         is_read_only=bool(said["mounted"]),
-        unmounted=min(said["unmounted"], default=""),
+        unmounted=unmounted,
+        declared_disk=parse_declared_disk(declared),
         resume=tuple(min(said["suspended"], default="").split()),
         is_detached=bool(said["detached"] or displaced),
         open_database=min(" ".join(said["detached"]).split(), default=""),
@@ -171,6 +177,14 @@ def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEv
         started=now - int(said["age"][0]) / 100 if said["age"] else None,
         connections=open_connections(clients, "".join(said["limits"])),
     )
+
+
+def parse_declared_disk(text: str) -> DeclaredDisk:
+    """Read the lines of a mount unit. Drop secrets, and `nofail`, which hides a missing device."""
+    values = dict(re.findall(r"(?m)^(\w+) *= *(.*?) *$", text))
+    options = values.get("Options", "").split(",")
+    shown = ",".join(each for each in options if not each.startswith(("pass", "secret=", "nofail")))
+    return DeclaredDisk(values.get("What", ""), values.get("Type", ""), shown, "Where" in values)
 
 
 def log_in(said: dict[str, list[str]], location: MemberLocation) -> Known[LogReport] | Unknown:

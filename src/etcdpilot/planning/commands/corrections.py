@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.corrections import CorrectionFacts
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import PAUSE, MemberState, Quorum
@@ -78,12 +78,13 @@ def start_refusal(member: CorrectionFacts) -> Refusal | None:
     unmounted or full disk, missing data, or another known obstacle to its start.
     """
     correction = member.correction
+    remedy: Advice
     if member.options.get("force-new-cluster", "").lower() in TRUE:
         why = "It has the option `force-new-cluster`, and would form a cluster of its own."
         remedy = "Remove that option, and run this again."
     elif member.unmounted:
         why = f"The disk of its data is not mounted at {member.unmounted}."
-        remedy = "Mount it, and run this again."
+        remedy = "A mount may hide its data. Follow the finding DATA-021 of: " + Command("doctor")
     elif member.has_served and not member.has_data and not correction.rejoins:
         why = f"It has served clients before, and would start empty: {correction.wal} has no WAL."
         remedy = "Put its data there, or correct its `data-dir` and `wal-dir`. Then run this again."
