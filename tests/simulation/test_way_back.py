@@ -44,6 +44,16 @@ def test_a_restore_can_be_undone_also_if_a_second_run_has_finished_it(begin, kil
     assert again["copy"] != way["copy"]
 
 
+def test_a_changed_value_gets_a_way_back_although_no_key_is_lost(begin):
+    user = begin()
+    user.world.write = lambda _: None  # a write during the stop would get a way back by itself
+    for command in (f"kv put {KEY.decode()} old", "backup save", f"kv put {KEY.decode()} new"):
+        must(user, command)
+    (way,) = ways_back(must(user, "restore latest"))
+    follow(user, way["restore"])
+    assert "new" in user.type(f"kv get {KEY.decode()}").out
+
+
 def test_objects_of_kubernetes_are_compared_and_not_written(begin):
     user = begin()
     must(user, "kv put /registry/pods/default/web 1")

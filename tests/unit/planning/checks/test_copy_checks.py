@@ -167,11 +167,11 @@ def test_a_member_is_filled_only_from_data_on_which_the_others_agree(
 def through_gate(monkeypatch):
     """Pass a plan through the gate, with these copies in place of hosts and stores."""
 
-    async def run(plan, members, stored=(), consent=NO_CONSENT, managed=True):
+    async def run(plan, members, stored=(), consent=NO_CONSENT, managed=True, left=()):
         evidence = SimpleNamespace(copies=members, members=(), returned=(), managed=managed)
         store = SimpleNamespace(ranked=lambda _: stored, unexamined={})
         monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
-        monkeypatch.setattr(gate, "answering_on_left_hosts", AsyncMock(return_value=()))
+        monkeypatch.setattr(gate, "answering_on_left_hosts", AsyncMock(return_value=left))
         monkeypatch.setattr(
             "etcdpilot.workflows.context.stored_copies.stored_copies", AsyncMock(return_value=store)
         )
@@ -180,6 +180,16 @@ def through_gate(monkeypatch):
         return await gate.through_gate(plan, context, consent, Effort.NONE)
 
     return run
+
+
+@pytest.mark.parametrize(("has_leader", "codes"), [(True, ["REF-044"]), (False, [])])
+async def test_no_cluster_starts_while_its_predecessor_serves_on_hosts_that_it_has_left(
+    through_gate, has_leader, codes
+):
+    old = SimpleNamespace(name="old", has_leader=has_leader)
+    members = [copy(name) for name in NAMES]
+    plan = await through_gate(plan_with(StartMembers(NAMES)), members, left=(old,))
+    assert [each.error.code for each in plan.refusals] == codes
 
 
 @pytest.mark.parametrize(

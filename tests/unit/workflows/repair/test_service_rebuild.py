@@ -129,6 +129,14 @@ async def test_the_control_plane_is_down_throughout_and_the_old_cluster_is_recor
     assert b"precious" in Path(data.place.database).read_bytes()
 
 
+async def test_a_rebuild_that_has_lost_its_lock_replaces_no_data(change, data):
+    before, host = await data.look(), Host("h1", output=b"ours")
+    async with machines_locked([host]) as change.locks:
+        with pytest.raises(LockLost):
+            await take_all(change, lambda: setattr(host, "output", b"free"))
+    assert await data.look() == before
+
+
 async def test_no_control_plane_starts_beside_unverified_data(change):
     change.wait_for_new_cluster.side_effect = ClusterFailed("No quorum.")
     with pytest.raises(ClusterFailed):
