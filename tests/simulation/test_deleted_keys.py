@@ -17,6 +17,7 @@ def test_the_backup_outlasts_a_new_machine_and_an_undone_acceptance(begin):
     site, world = user.site, user.site.world
     with site.editing() as document:
         document["backup"]["keep"] = {"daily": 3}
+    must(user, "apply")
     for key in KEYS:
         world.write(world.leader, key)
     full = max(back_up(user))

@@ -125,6 +125,21 @@ def put_in_place(site, settings, state):
     folder.put_back(site.state, state)
 
 
+def unapplied_keep(life):
+    """For a while, the file has a shorter retention. The judge goes by the applied one."""
+    site = life.site
+    routine.replace_lost_stores(life)
+    life.must("backup prune --yes", may_delete=True)
+    applied = {key: site.backup[key] for key in ("keep", "stream")}
+    site.backup.update(keep={"last": 1}, stream={"keep": "1s"})
+    site.write_file()
+    site.backup.update(applied)
+    life.write()
+    line = life.chance.choice(("backup save --scheduled", "backup prune --yes"))
+    life.must(line, may_delete=True)
+    site.write_file()
+
+
 def outdated_clone(life):
     """A longer retention is applied. A clone from the cluster's first days goes on without it."""
     routine.replace_lost_stores(life)
@@ -174,7 +189,7 @@ def unconfirmed(life):
 
 
 GROUPS = (
-    (*routine.DATED, wait, compact, audit, repair, undo, restore, unconfirmed),
+    (*routine.DATED, wait, compact, audit, repair, undo, restore, unconfirmed, unapplied_keep),
     (routine.change_key, routine.change_signer, routine.rotate_ca, routine.end_old_cluster),
     (other_cluster, outdated_clone, forks.staging_clone, forks.plain_rehearsal, forks.rehearsal),
     (damage, delete_copies, wrong_clock, lose_store, outages.unmount_store, outages.fill_store),

@@ -20,6 +20,7 @@ WEIGHTS = {
     "rotate_ca": 1,
     "other_cluster": 4,
     "outdated_clone": 2,
+    "unapplied_keep": 2,
     "lose_hosts": 1,
     "lose_state": 1,
     "lose_store": 1,

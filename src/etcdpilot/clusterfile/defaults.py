@@ -46,6 +46,7 @@ from etcdpilot.model.spec.cluster import (
 )
 from etcdpilot.model.spec.given import GivenFiles, requested_files
 from etcdpilot.model.spec.shared_state import SharedStateSpec
+from etcdpilot.model.state.retention import snapshots_per_member
 
 DISTINGUISHED = ("C", "ST", "L", "O", "OU")
 
@@ -135,6 +136,7 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> BackupSpec:
     own_backups = backup.on_members or schema.OnMembersSection()
     schedule = backup.schedule or "daily"
     counts = backup.keep.model_dump(exclude_none=True) if backup.keep else {}
+    keep = RetentionPolicy(**counts) if counts else None
     return BackupSpec(
         store=backup.store or "",
         options=store_options(backup, folder),
@@ -147,12 +149,12 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> BackupSpec:
         schedule=schedule,
         scheduled=backup.schedule is not None,
         recovery_key=backup.recovery_key or "",
-        keep=RetentionPolicy(**counts) if counts else None,
+        keep=keep,
         stream=StreamSpec(backup.stream.keep or StreamSpec().keep) if backup.stream else None,
         on_members=OnMembers(
             directory=own_backups.directory or "",
             schedule=own_backups.schedule or schedule,
-            keep=own_backups.keep or as_many(backup.keep, own_backups.schedule or schedule) or 7,
+            keep=snapshots_per_member(own_backups.keep, keep, own_backups.schedule or schedule),
             scheduled=backup.on_members is not None,
         ),
     )
@@ -169,15 +171,6 @@ def store_options(store: StoreAddressSection, folder: str) -> tuple[tuple[str, s
     texts["secret"] = store.secret if isinstance(store, StoreSection) else None
     paths = {name: absolute_path(folder, path) for name, path in files.items()}
     return tuple((name, value) for name, value in (texts | paths).items() if value)
-
-
-def as_many(keep: schema.KeepSection | None, schedule: str) -> int | None:
-    """How many snapshots a member keeps if only `backup.keep` says it."""
-    if keep is None:
-        return None
-    return keep.last or {"hourly": keep.hourly, "daily": keep.daily, "weekly": keep.weekly}.get(
-        schedule
-    )
 
 
 def fill_source(source: schema.SourceSection | None, folder: str) -> Source:

@@ -33,6 +33,8 @@ def change_cluster(
 
     def show(outcome: ChangeOutcome) -> None:
         """Print the cluster's health after the change, and what a new cluster or URL needs next."""
+        if call.prints_text and outcome.first.retention:
+            click.echo("The new retention is applied. Pruning follows it from now on.")
         if not call.prints_text or not outcome.steps:
             return
         if outcome.status is not None:

@@ -225,6 +225,10 @@ def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
         what = "Change the cluster file?"
         if plan.steps:
             what = f"Carry out {steps} on {context.wanted.name}{whereabouts(context)}?"
+        if plan.retention and plan.steps:
+            what = f"{what.removesuffix('?')}, and keep fewer backups?"
+        elif plan.retention:
+            what = f"Keep fewer backups of {context.wanted.name}{whereabouts(context)}?"
         confirm(f"{first()} {what}".strip())
 
     return ask

@@ -153,6 +153,8 @@ def plan_document(plan: Plan) -> dict[str, Any]:
         "warnings": [shown(each) for each in plan.warnings],
         "files": [asdict(change) for change in plan.changes],
     }
+    if plan.retention is not None:
+        document["retention"] = asdict(plan.retention)
     if plan.loss is not None:
         from etcdpilot.console.losses import loss_document
 

@@ -57,6 +57,8 @@ def errors_in_markdown() -> Iterator[None]:
 def outcome_of(plan: Plan) -> str:
     if plan.refusals:
         return "refused"
+    if plan.retention and not plan.steps:
+        return "a narrower retention"
     return plural(len(plan.steps), "step") if plan.steps else "no steps"
 
 

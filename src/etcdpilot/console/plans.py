@@ -62,6 +62,8 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
 
 def plan_heading(plan: Plan) -> str:
     """Name the cluster, the number of steps, and the present quorum if the members were asked."""
+    if plan.retention and not plan.steps:
+        return f"{plan.cluster}: only the retention of backups changes"
     steps = plural(len(plan.steps), "step") if plan.steps else "nothing can be changed yet"
     heading, quorum = f"{plan.cluster}: {steps}", quorum_text(plan.start.quorum)
     if plan.start.states:

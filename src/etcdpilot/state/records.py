@@ -251,6 +251,8 @@ BACKUP_MARKS = Note[tuple[BackupMark, ...]](
 FULLER_BACKUPS = Note[tuple[FullerBackup, ...]](
     "fuller-backups.json", tuple[FullerBackup, ...], (), if_damaged=None
 )
+# The applied retention, where no applied file is recorded: see `applied_retention.py`.
+RETENTION = Note[dict[str, str] | None]("retention.json", dict[str, str], None, if_damaged=None)
 # The copies beside which the cluster has started empty: see `DataStart.key_of`.
 OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)
 # By member: a mount that a reboot would not bring back, and when the data on it began, or 0.

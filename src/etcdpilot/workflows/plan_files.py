@@ -89,6 +89,7 @@ async def make_plan(
         context.waived = waived
         change = changes.apply()
         found = await if_current(context, plan_if_allowed(context, change))
+        found = await change.with_retention(context, found)
         if is_saved and not context.identity.formed:
             cluster_context.keep_assumed(context, "plan --out")
         return found

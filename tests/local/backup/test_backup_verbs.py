@@ -208,6 +208,7 @@ def test_the_cluster_file_says_where_backups_go_and_how_many_stay_and_status_how
         file.read_text() + f"backup: {{store: file://{store}, schedule: 6h, keep: {{last: 2}}}}\n"
     )
     assert "no verified backup is recorded" in cluster.run("status").out
+    cluster.run("apply", "--yes")
     by_hand = save(cluster)["manifest"]
     for number in range(3):
         cluster.run("ctl", "--", "put", "/n", str(number))

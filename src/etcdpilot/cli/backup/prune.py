@@ -67,8 +67,8 @@ def prune(
 ) -> None:
     """Delete old backups. Without --yes, only list them.
 
-    The cluster file's `keep` applies to backups that a schedule has taken. The --keep options apply
-    to all backups of this cluster.
+    The cluster file's `keep` applies to backups that a schedule has taken. An edit that keeps less
+    needs `apply` first. The --keep options apply to all backups of this cluster.
 
     --kept-copies shows which keys only the kept copies contain, asks, and deletes them. It needs
     no cluster file and no quorum. Backups are then pruned only if you add a --keep option.
@@ -116,5 +116,7 @@ def prune_backups(
         say("The old cluster counts as ended. The next backup records that in the store.", err=True)
     settings, pruned = where.chosen.wanted.backup, Pruned((), ())
     if policy or (settings and settings.keep) or not old_cluster_ended:
-        pruned = asyncio.run(prune_store(where.chosen, where.store, policy, delete=deletes))
+        pruned = asyncio.run(
+            prune_store(where.chosen, where.store, policy, delete=deletes, by_hand=True)
+        )
     return pruned

@@ -68,7 +68,7 @@ def save(
         asyncio.run(begin_new_stores(stores.store, stores.cluster))
     where = None
     if scheduled and chosen.state is not None and target is None:
-        from etcdpilot.workflows.backup.prune import prune_store, with_room
+        from etcdpilot.workflows.backup.prune import prune_both, with_room
 
         where = find_where(call.file, call.state, url)
         saved = asyncio.run(with_room(take, where.store, where.chosen.wanted, where.chosen.state))
@@ -76,9 +76,12 @@ def save(
         saved = asyncio.run(take())
     call.print_report(views.saved_document(saved), views.saved_text(saved))
     warn(*saved.warnings)
-    if where and where.chosen.wanted.backup and where.chosen.wanted.backup.keep:
-        pruned = asyncio.run(prune_store(where.chosen, where.store))
-        if not call.wants_json:
+    if where:
+        wanted = where.chosen.wanted
+        pruned = asyncio.run(prune_both(where.store, wanted, where.chosen.state, delete=True))
+        if call.wants_json:
+            warn(*pruned.warnings)
+        elif wanted.backup and wanted.backup.keep:
             lines = views.gone_lines(pruned, "deleted")
             click.echo("\n".join(lines) or "  no old backups to delete")
 

@@ -92,11 +92,12 @@ def install_here(
         continue_as_root(
             Remedy("Or print a line for your crontab:", again.plus("--cron")), yes=call.yes
         )
-    done = asyncio.run(install_timer(chosen, backup_job(chosen, when), edit, cron=cron))
+    job = backup_job(chosen, when)
+    done = asyncio.run(install_timer(chosen, job, edit, cron=cron, sets_keep=bool(keep)))
     if done.edited:
         click.echo(f"  wrote the schedule into {chosen.file}", err=True)
     if not keep and (chosen.wanted.backup is None or chosen.wanted.backup.keep is None):
-        say("! No backup is deleted. To delete old ones, set `backup.keep`.", err=True)
+        say("! No backup is deleted. To delete old ones, set and apply `backup.keep`.", err=True)
     print_installed(call, done)
     if done.installed:
         place = store_of(chosen.wanted, chosen.state.absolute()).url.removeprefix("file://")

@@ -52,9 +52,10 @@ from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import ROLLOUT
+from etcdpilot.state.records import RETENTION, ROLLOUT
 from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep import read_proposals
+from etcdpilot.workflows.change.applied_retention import cuts_of
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -364,7 +365,8 @@ class Round:
                 require_no_refusals(plan)
                 if is_held and is_in_force and plan.start.quorum.holds:
                     return  # `start_members` needs no more of the change
-                if only_waits(plan) and (plan.steps or not self.is_new):
+                cuts = cuts_of(cluster.wanted, self.state, self.state.read(RETENTION))
+                if only_waits(plan) and (plan.steps or not (self.is_new or cuts)):
                     self.report.write(applied)
                     self.status = await advised_status(cluster, context)
                     return

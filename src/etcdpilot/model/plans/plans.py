@@ -120,6 +120,16 @@ class FileChange:
 
 
 @dataclass(frozen=True, slots=True)
+class RetentionCut:
+    """Says how a plan narrows the retention, and what pruning then deletes from the stores."""
+
+    settings: tuple[str, ...]  # each with its old and its new value
+    backups: tuple[str, ...] = ()
+    segments: int = 0  # of recorded changes
+    not_listed: tuple[str, ...] = ()  # why a store may lose more than these
+
+
+@dataclass(frozen=True, slots=True)
 class Plan:
     """The steps that change a cluster, with the membership that they start from.
 
@@ -135,8 +145,9 @@ class Plan:
     new_client_urls: bool = False  # programs that have a list of them need another one
     continues: bool = False  # the rest can be planned only after these steps
     loss: "LossReport | None" = field(default=None, compare=False)  # neither saved nor digested
+    retention: RetentionCut | None = None  # it needs consent, also without steps
 
     @property
     def changes_nothing(self) -> bool:
-        """Tell whether there is nothing to do: no steps, and no refusals either."""
-        return not self.steps and not self.refusals
+        """Tell whether there is nothing to do: no step, refusal or narrower retention."""
+        return not self.steps and not self.refusals and self.retention is None

@@ -13,7 +13,7 @@ from typing import Any
 
 from etcdpilot.model.advice import mention
 from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.plans.plans import Plan, PlannedStep, RetentionCut
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.model.steps.steps import KeepCopy, Step, WriteFiles, with_each_file
@@ -133,6 +133,17 @@ def first_difference(saved: Plan, now: Plan) -> str:
         return "files on the hosts have changed"
     if refusals_without_codes(saved) != refusals_without_codes(now):
         return "the reasons why it cannot be carried out have changed"
+    return further_deletion(saved.retention or RetentionCut(()), now.retention or RetentionCut(()))
+
+
+def further_deletion(saved: RetentionCut, now: RetentionCut) -> str:
+    """Describe what a narrower retention deletes that the saved plan has not shown, if anything."""
+    if further := sorted(set(now.backups) - set(saved.backups)):
+        return f"the backup {further[0]} has become due for deletion"
+    if now.segments > saved.segments:
+        return "more recorded changes have become due for deletion"
+    if len(now.not_listed) > len(saved.not_listed):
+        return "a backup store has become unavailable"
     return ""
 
 

@@ -24,6 +24,9 @@ CLUSTER_ID, CAS, LOGINS, MEMBERS, OTHERS = (
     "other records",
 )
 
+# Ends the digest of an applied file if the applied retention differs from that of its text.
+OTHER_RETENTION = "+keep"
+
 Settings = dict[str, str]  # by keys such as `members[etcd-1].host`
 
 

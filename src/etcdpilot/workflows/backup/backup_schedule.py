@@ -26,13 +26,16 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.retention import RETENTION_KEYS
 from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
 from etcdpilot.workflows.backup.backups import completed, note_verified, with_signer, with_warnings
+from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
 from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.applied_file import apply_retention
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
 from etcdpilot.workflows.context import cluster_file
@@ -186,8 +189,17 @@ def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, in
 
     async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
         note_members(context.state, scheduled=True)
+        assert context.wanted.file is not None
+        apply_retention(context.state, Path(context.wanted.file.path), RETENTION_KEYS)
 
-    return Change("backup schedule", schedule_on_members, edit, goal=Goal.KEEP_HEALTHY, then=note)
+    return Change(
+        "backup schedule",
+        schedule_on_members,
+        edit,
+        goal=Goal.KEEP_HEALTHY,
+        then=note,
+        show_retention=with_retention_cut,
+    )
 
 
 def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -> Change:

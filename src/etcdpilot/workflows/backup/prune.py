@@ -25,10 +25,11 @@ from etcdpilot.backups.stream.chain_retention import delete_segments, expired_se
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.retention import Retention
 from etcdpilot.planning.commands.retention import Kept, displacing, is_worth_reading, kept
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, marks_of, note_damage
@@ -36,6 +37,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, FULLER_BACKUPS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.backups import is_first_store, outdated_settings
+from etcdpilot.workflows.change.applied_retention import note_retention, retention_in_force
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import open_cluster
@@ -67,6 +69,7 @@ class Pruned:
     warnings: tuple[str, ...] = ()
     segments: int = 0  # of recorded changes, which are gone too
     has_failed: bool = False
+    has_pending_edit: bool = False  # the cluster file keeps less than was applied
 
     @property
     def has_gone(self) -> bool:
@@ -81,14 +84,15 @@ async def prune(
     *,
     delete: bool,
     every: bool = False,
-    is_full: bool = False,
+    at_once: bool = False,
     stream: StreamSpec | None = None,
     copy_state: Callable[[SnapshotStore, Manifest], Awaitable[str]] | None = None,
 ) -> Pruned:
     """The backups that the policy keeps, and the others, which are deleted if `delete`. It applies
     only to those that a schedule has taken, unless `every`. Those stay that a command reads, that
     an interrupted restore or recorded changes need, or that the store has locked. Changes are
-    kept as long as `stream` says, and are deleted before the snapshots that they need."""
+    kept as long as `stream` says, and are deleted before the snapshots that they need.
+    `at_once`: large ones wait for no batch."""
     chains, now = chains_in(store, cluster, root), datetime.now(UTC)
     stored, _ = await chains.judged()
     restore = unfinished(StateFolder(root))
@@ -119,7 +123,7 @@ async def prune(
         return reason or ("has the newest copy of the state" if manifest.name == holder else "")
 
     staying = await kept_after_checks(
-        store, own, stored.damage, rules, why_needed, marks=delete, may_wait=not (every or is_full)
+        store, own, stored.damage, rules, why_needed, marks=delete, may_wait=not (every or at_once)
     )
     kept_names = {each.manifest.name for each in staying}
     if delete and copy_state and len(staying) < len(own) and not stored.attribution.requested:
@@ -217,55 +221,85 @@ async def prune_store(
     policy: RetentionPolicy | None = None,
     *,
     delete: bool = True,
+    by_hand: bool = False,
 ) -> Pruned:
     """Without a `policy`, that of the cluster file applies, and only to backups that a schedule has
-    taken. Raises SpecError if there is none."""
+    taken. Raises SpecError if there is none. `by_hand`: this is `backup prune`, which stands in
+    for `apply` where a cluster has none."""
     settings = chosen.wanted.backup
-    wanted = policy or (settings.keep if settings is not None else None)
-    if wanted is None:
+    if policy is None and not (settings and settings.keep):
         raise SpecError(
             "Nothing was deleted, because no option or setting says how many backups to keep.",
             remedy=Remedy(
-                "Set `backup: {keep: {daily: 7}}` in the cluster file, or run for example:",
+                "Set `backup: {keep: {daily: 7}}` in the cluster file and apply it, or run for example:",
                 Command("backup prune --keep-last 7"),
             ),
         )
-    every = policy is not None
-    return await prune_both(store, chosen.wanted, wanted, chosen.state, delete=delete, every=every)
+    applies = by_hand and policy is None and not chosen.wanted.has_hosts
+    return await prune_both(
+        store, chosen.wanted, chosen.state, policy, delete=delete, applies=applies
+    )
 
 
 async def prune_both(
     store: SnapshotStore,
     wanted: ClusterSpec,
-    policy: RetentionPolicy,
     root: Path,
+    policy: RetentionPolicy | None = None,
     *,
     delete: bool,
-    every: bool = False,
-    is_full: bool = False,
+    at_once: bool = False,
+    applies: bool = False,
 ) -> Pruned:
-    """With the first store, the second one is pruned too. Each is judged by the backups that it
-    has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
-    the user has asked for `every` backup, that raises Outdated."""
-    if wanted.has_hosts and StateFolder(root).identity() is not None:
+    """Prune by the retention in force, by that of the cluster file if this `applies` it, or prune
+    every backup by the user's `policy`.
+
+    With the first store, the second one is pruned too. Each is judged by the backups that it has,
+    so one that lags behind loses none that it needs. An outdated machine deletes nothing: with a
+    `policy`, that raises Outdated."""
+    state, written = StateFolder(root), Retention.of(wanted.backup)
+    every, newest = policy is not None, None
+    if (policy or written.keep) and wanted.has_hosts and state.identity() is not None:
         async with open_cluster(wanted, root) as context:
             outdated = await outdated_settings(context)
+            newest = context.newest_generation
         if outdated and every:
             raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
         if outdated:
             return Pruned((), (), warnings=(f"{outdated.what} So no backup is deleted.",))
-    stream = wanted.backup.stream if wanted.backup else None
+    if applies and delete:
+        with suppress(OSError):  # a full disk must still be pruned
+            note_retention(state, written)
+    retention = written if applies else retention_in_force(wanted, state, newest, notes=delete)
+    pending = () if every else pending_edits(wanted, retention)
+    keep, stream = policy or retention.keep, StreamSpec(retention.stream)
+    if keep is None:
+        return Pruned((), (), warnings=pending, has_pending_edit=bool(pending))
     copy_state = partial(keep_state_copy, wanted, root)
     pruning = partial(
-        prune, delete=delete, every=every, is_full=is_full, stream=stream, copy_state=copy_state
+        prune, delete=delete, every=every, at_once=at_once, stream=stream, copy_state=copy_state
     )
     has_copy = wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)
     pair = StorePair.of(store_of(wanted, root) if has_copy else store)
-    results = await pair.from_each(lambda each: pruning(each, wanted.name, policy, root))
+    results = await pair.from_each(lambda each: pruning(each, wanted.name, keep, root))
     pruned = results.pop(pair.stores[0], Pruned((), (), has_failed=True))
     failures = (f"{url} was not pruned. {why}" for url, why in pair.failures.items())
     return replace(
-        pruned, copy=results.get(pair.stores[-1]), warnings=(*pruned.warnings, *failures)
+        pruned,
+        copy=results.get(pair.stores[-1]),
+        warnings=(*pruned.warnings, *failures, *pending),
+        has_pending_edit=bool(pending),
+    )
+
+
+def pending_edits(wanted: ClusterSpec, in_force: Retention) -> tuple[str, ...]:
+    """Warn of each setting that pruning does not follow yet."""
+    until = "the operator has applied the spec"
+    if not wanted.is_from_resource:
+        until = f"you run {mention('apply') if wanted.has_hosts else mention('backup prune --yes')}"
+    cuts = Retention.of(wanted.backup).cuts(in_force)
+    return tuple(
+        f"An edit is not applied ({cut}). It deletes nothing until {until}." for cut in cuts
     )
 
 
@@ -276,9 +310,8 @@ async def with_room(
 
     async def makes_room() -> bool:
         with suppress(EtcdpilotError):
-            if wanted.backup and (keep := wanted.backup.keep):
-                pruned = await prune_both(store, wanted, keep, root, delete=True, is_full=True)
-                return pruned.has_gone or bool(pruned.copy and pruned.copy.has_gone)
+            pruned = await prune_both(store, wanted, root, delete=True, at_once=True)
+            return pruned.has_gone or bool(pruned.copy and pruned.copy.has_gone)
         return False
 
     try:

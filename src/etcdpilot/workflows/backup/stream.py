@@ -26,10 +26,10 @@ from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports import progress
 from etcdpilot.model.reports.stream import Recording, StreamGap
-from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.backup.backups import take_backup
+from etcdpilot.workflows.change.applied_retention import retention_in_force
 from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.context.backup_stores import store_of, stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -128,13 +128,13 @@ async def record(
     chains: Chains,
     root: Path | None,
     report: Callable[[str], None],
-    settings: StreamSpec | None = None,
+    pruned: SelectedCluster | None = None,
     pace: Pace = USUAL,
     second: Chains | None = None,
 ) -> None:
     """Until it is cancelled. `opening` is called again after each failure, because members,
-    certificates and the cluster's ID can change. With `settings`, old segments are deleted.
-    `second` gets a copy."""
+    certificates and the cluster's ID can change. Old segments are deleted by the retention of
+    the `pruned` cluster, if one is given. `second` gets a copy."""
     with suppress(StoreFailed):  # other failures may pass
         try:
             await chains.store.require_usable()
@@ -145,11 +145,9 @@ async def record(
     if second is not None:
         notes.mirror = ChainMirror(chains, second)
         jobs.append(keep_copying(notes.mirror, notes, pace))
-    if settings is not None:
+    if pruned is not None:
         jobs += (
-            keep_pruning(opening, replace(each), settings, notes)
-            for each in (chains, second)
-            if each
+            keep_pruning(opening, replace(each), pruned, notes) for each in (chains, second) if each
         )
     try:
         await first_to_end(tuple(jobs), [])
@@ -168,8 +166,8 @@ async def record_selected(
     wanted, root = chosen.wanted, chosen.state
     stores = (store_of(wanted, root, url),) if url else stores_of(wanted, root)
     first, *others = (chains_in(each, wanted.name, root) for each in stores)
-    settings = wanted.backup.stream if wanted.backup else None
-    await record(opening, first, root, report, settings, USUAL, next(iter(others), None))
+    pruned = chosen if wanted.backup and wanted.backup.stream else None
+    await record(opening, first, root, report, pruned, USUAL, next(iter(others), None))
 
 
 async def keep_copying(mirror: ChainMirror, notes: StreamNotes, pace: Pace) -> None:
@@ -238,8 +236,10 @@ async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:
 
 
 async def keep_pruning(
-    opening: Opening, chains: Chains, settings: StreamSpec, notes: StreamNotes
+    opening: Opening, chains: Chains, cluster: SelectedCluster, notes: StreamNotes
 ) -> None:
+    with suppress(EtcdpilotError):  # note the retention before anybody can edit it
+        retention_in_force(cluster.wanted, StateFolder(cluster.state), notes=True)
     while True:
         await asyncio.sleep(PRUNE_SECONDS)
         try:
@@ -249,7 +249,9 @@ async def keep_pruning(
             async with opening() as context:
                 if context.wanted.has_hosts:
                     await require_current(context)
-            expired = await expired_segments(chains, settings.keep)
+            state, newest = StateFolder(cluster.state), context.newest_generation
+            retention = retention_in_force(cluster.wanted, state, newest, notes=True)
+            expired = await expired_segments(chains, retention.stream)
             await delete_segments(chains, expired.segments)
         except EtcdpilotError as error:
             notes.says(f"! Old segments were not deleted: {error.what} {error.why}")

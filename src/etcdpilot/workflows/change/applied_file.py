@@ -1,6 +1,7 @@
 """Takes the pending edits out of a cluster file, for changes that no person watches."""
 
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.applying.ca_signer import is_signing
@@ -8,14 +9,20 @@ from etcdpilot.clusterfile.settings import settings_of, with_sections, with_sett
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
-from etcdpilot.model.state.generations import AppliedFile, Settings
-from etcdpilot.planning.checks.applied_files import differences
+from etcdpilot.model.state.generations import OTHER_RETENTION, AppliedFile, Settings
+from etcdpilot.model.state.retention import Retention, with_retention_of
+from etcdpilot.planning.checks.applied_files import after_applying, differences
 from etcdpilot.planning.repair.goal import distrusted, with_values, without_pending_edits
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.generations import keep_file, kept_file
 from etcdpilot.state.records import GENERATION
+from etcdpilot.workflows.change.applied_retention import (
+    agreed_settings,
+    note_retention,
+    recorded_file,
+)
 from etcdpilot.workflows.change.outdated_copies import digest_of, is_tracked
-from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.context.cluster_file import interpret, read_file
 
 # They may have secrets, and are taken from the present file.
 NOT_KEPT = ("upkeep", "backup", "state", "token", "bootstrap")
@@ -29,6 +36,26 @@ def keep_applied(state: StateFolder, applied: AppliedFile, text: str) -> None:
     """
     if kept_file(state, applied) is None:
         keep_file(state, applied, with_sections(text, "{}", NOT_KEPT))
+
+
+def apply_retention(state: LockedState, path: Path, keys: tuple[str, ...]) -> None:
+    """Record these settings of the file's retention as applied, and no other edit.
+
+    The hosts learn of it with the next change.
+    """
+    wanted, _ = read_file(path)
+    assert wanted.file is not None
+    generation, applied = state.read(GENERATION), recorded_file(wanted, state)
+    written, agreed = settings_of(wanted.file.text), agreed_settings(state, applied)
+    settings = written if agreed is None else with_retention_of(agreed, written, keys)
+    if generation is None or applied is None:
+        note_retention(state, Retention.parse(settings))
+    elif settings != agreed:
+        digest = applied.digest.removesuffix(OTHER_RETENTION) + OTHER_RETENTION
+        updated = after_applying(applied, settings, digest, applied.made)
+        state.write(GENERATION, replace(generation, file=updated))
+        if text := kept_file(state, applied):
+            keep_file(state, updated, text)
 
 
 def as_applied(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:

@@ -13,6 +13,7 @@ from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.change.applied_retention import with_agreed_timers
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Origin
 from etcdpilot.workflows.change.outdated_copies import outdated_first
 from etcdpilot.workflows.context import cluster_context, cluster_file
@@ -94,6 +95,8 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
         from etcdpilot.workflows.context.resources import require_consent_of_resource
 
         await require_consent_of_resource(wanted, change.command, edits=text != before)
+    if not change.applies_retention:
+        wanted = with_agreed_timers(wanted, state)
     if change.origin is Origin.FIRST_RELEASE:
         wanted = first_release.spec_as_in_first_release(wanted)
     return EditedFile(path, before, text, wanted, warnings, wanted_before, on_disk)

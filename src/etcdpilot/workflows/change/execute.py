@@ -166,6 +166,7 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
         context.waived = change.waived
         planning = plan_if_allowed(context, change)
         plan = await if_current(context, planning, file.users_file)
+        plan = await change.with_retention(context, plan)
         if dialog is not None:
             dialog.show_plan(plan)
             require_no_refusals(plan)

@@ -24,10 +24,13 @@ from etcdpilot.model.state.generations import (
     CAS,
     CLUSTER_ID,
     LOGINS,
+    OTHER_RETENTION,
     AppliedFile,
     Authorship,
     Generation,
+    Settings,
 )
+from etcdpilot.model.state.retention import RETENTION_KEYS, Retention, with_retention_of
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.rendering.marker import generation_path
@@ -35,6 +38,7 @@ from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
 from etcdpilot.state.restores import has_switched, unfinished
+from etcdpilot.workflows.change.applied_retention import agreed_settings, note_retention
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
 
 if TYPE_CHECKING:
@@ -61,6 +65,7 @@ class StageGenerations:
     on_hosts: HostGenerations
     files: tuple[FileText, ...]
     needs_steps: bool = False  # without a step, the stage says nothing about `files`
+    applies_retention: bool = False  # otherwise, an edit of `keep` in `files` stays pending
     has_begun: bool = False
     # The parts of the state as the copy in the backups should have them.
     copied: dict[str, str] = field(default_factory=dict)
@@ -151,7 +156,10 @@ class StageGenerations:
         before = applied = parent.file if parent else None
         if is_tracked(context.wanted):
             for file in files:
-                applied = with_file(applied, file, made)
+                agreed = None if self.applies_retention else agreed_settings(state, applied)
+                applied = with_file(applied, file, made, agreed)
+        elif files and self.applies_retention:
+            note_retention(state, Retention.of(context.wanted.backup))
         has_edits = applied is not None and (before is None or applied.made != before.made)
         is_news = self.has_begun or (files and parent and parent.parts != digests_of_parts(state))
         if has_edits or (is_news and context.wanted.abilities.records_generation):
@@ -173,14 +181,22 @@ class StageGenerations:
             await publish(context, parent, self.on_hosts, may_replace_others=bool(files))
 
 
-def with_file(applied: AppliedFile | None, file: FileText, made: Authorship) -> AppliedFile:
-    """Return the record of the applied cluster file, updated to this version of the file."""
+def with_file(
+    applied: AppliedFile | None, file: FileText, made: Authorship, agreed: Settings | None = None
+) -> AppliedFile:
+    """Return the record of the applied cluster file, updated to this version of the file.
+
+    With `agreed` settings, their retention stays, and an edit of it remains pending.
+    """
     if applied is not None and applied.digest == digest_of(file):
         return applied
     from etcdpilot.clusterfile.settings import settings_of
     from etcdpilot.planning.checks.applied_files import after_applying
 
-    return after_applying(applied, settings_of(file.text), digest_of(file), made)
+    written = settings_of(file.text)
+    settings = written if agreed is None else with_retention_of(written, agreed, RETENTION_KEYS)
+    digest = digest_of(file) if settings == written else digest_of(file) + OTHER_RETENTION
+    return after_applying(applied, settings, digest, made)
 
 
 def supersede(state: LockedState, on_hosts: HostGenerations, now: datetime) -> Generation:

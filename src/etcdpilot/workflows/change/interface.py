@@ -109,6 +109,17 @@ class Change:
     leaves_edits: bool = False  # it plans from the cluster file as that was last applied
     rejoining: tuple[str, ...] = ()  # members that later changes add, after this one's removal
     repair_id: str = ""  # of the `repair` that it is a part of
+    # adds to a plan what a narrower `keep` deletes; without it, such an edit stays pending
+    show_retention: Limit = no_limit
+
+    @property
+    def applies_retention(self) -> bool:
+        """Tell whether this change may narrow the retention of backups. A repair never does."""
+        return self.show_retention is not no_limit and not self.repair_id
+
+    async def with_retention(self, context: ClusterContext, plan: Plan) -> Plan:
+        """Complete the plan that the user sees. Call it after the check for outdated copies."""
+        return await self.show_retention(context, plan) if self.applies_retention else plan
 
     @property
     def title(self) -> str:

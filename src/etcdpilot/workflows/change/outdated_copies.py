@@ -152,6 +152,7 @@ async def find_outdatedness(
     if context.state.identity() is None:
         return None
     on_hosts = await read_generations(context.wanted, context.hosts, seconds)
+    context.newest_generation = latest(context.state, on_hosts)
     return outdatedness(context, on_hosts, before_edit)
 
 
@@ -160,6 +161,7 @@ async def require_current(
 ) -> HostGenerations:
     """Raise Outdated if our state or cluster file is old. Return the hosts' generations."""
     on_hosts = await read_generations(context.wanted, context.hosts)
+    context.newest_generation = latest(context.state, on_hosts)
     if outdated := outdatedness(context, on_hosts, before_edit):
         raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
     return on_hosts

@@ -99,6 +99,8 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
     context = stage.context
     for _ in range(ATTEMPTS):
         plan = await plan_if_allowed(context, stage.change)
+        if agreed is None:
+            plan = await stage.change.with_retention(context, plan)
         asked_at = context.clock.now()
         agreed = await get_agreement(stage, plan, agreed, edits=edits)
         if context.clock.now() - asked_at < FRESH or not touches_data(plan, context):
@@ -190,7 +192,7 @@ async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits:
     if stage.shows_empty or not plan.changes_nothing:
         stage.dialog.show_plan(plan)
     require_no_refusals(plan)
-    if plan.steps or edits or change.agreement is Agreement.GOAL_AND_SEQUEL:
+    if plan.steps or plan.retention or edits or change.agreement is Agreement.GOAL_AND_SEQUEL:
         await stage.dialog.ask(stage.context, plan)
     return plan
 

@@ -114,7 +114,8 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     if not applies_file and reissues_all(stage):
         return StageGenerations(stage.context, current, (after,), needs_steps=True)
     applied_files = (before, after) if applies_file else ()
-    return StageGenerations(stage.context, current, applied_files)
+    narrows = stage.change.applies_retention
+    return StageGenerations(stage.context, current, applied_files, applies_retention=narrows)
 
 
 def reissues_all(stage: Stage) -> bool:
@@ -129,7 +130,7 @@ def reissues_all(stage: Stage) -> bool:
 
 async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> None:
     """Write the state and the edited cluster file, now that the user has agreed to the plan."""
-    if context.lock is not None and (plan.steps or file.differs):
+    if context.lock is not None and (plan.steps or plan.retention or file.differs):
         await context.lock.require()  # it may have been lost while the user was asked
     if file.differs:
         await operations.check_before_edit(context, plan, file.wanted_before)

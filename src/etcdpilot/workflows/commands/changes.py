@@ -44,8 +44,10 @@ def apply(
     allow_reduced_redundancy: bool = False,
     allow_revert: bool = False,
 ) -> Change:
+    from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
+
     checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
-    change = Change("apply", plan=operations.plan, waived=checks)
+    change = Change("apply", plan=operations.plan, waived=checks, show_retention=with_retention_cut)
     if not new_password:
         return change
     from etcdpilot.workflows.change.new_passwords import with_new_passwords

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.clearance import Clearance
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.files import FileToWrite
+    from etcdpilot.model.state.generations import Generation
     from etcdpilot.model.state.locks import Holder
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
@@ -61,6 +62,7 @@ class ClusterContext:
     written: ClusterSpec | None = None  # as in its file, without what a first start has resolved
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
     waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
+    newest_generation: Generation | None = None  # as the last check for outdated copies found it
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
     kept_at: dict[Step, str] = field(default_factory=dict)  # where each has put old data
     snapshots: list[str] = field(default_factory=list)  # where steps have saved them

@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from etcdpilot.model.state.retention import KEEP
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.state.directory import StateFolder
@@ -19,6 +20,7 @@ from etcdpilot.state.schedules import (
     own_job,
 )
 from etcdpilot.workflows.backup.backup_schedule import edit_file, end_schedule_in
+from etcdpilot.workflows.change.applied_file import apply_retention
 from etcdpilot.workflows.change.interface import Edit
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.dry_run import end_if_dry
@@ -59,16 +61,24 @@ async def try_out(chosen: SelectedCluster, job: Job) -> str:
 
 
 async def install_timer(
-    chosen: SelectedCluster, job: Job, edit: Edit | None = None, *, cron: bool
+    chosen: SelectedCluster,
+    job: Job,
+    edit: Edit | None = None,
+    *,
+    cron: bool,
+    sets_keep: bool = False,
 ) -> TimerChange:
     """With `cron`, the line is only recorded: `status` repeats it until it has started a run. The
-    timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`."""
+    timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`.
+    `sets_keep`: the user has typed the `backup.keep` of `edit`, so it counts as applied."""
     kind = JobKind.UPKEEP if job.writer == JobKind.UPKEEP.installer else JobKind.BACKUP
     line = cron_text(chosen, job) if cron else ""
     end_if_dry(line or f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}")
     await require_store_credentials(chosen.wanted, chosen.state)
     with locked(StateFolder(chosen.state), job.writer, SystemClock().now()) as state:
         edited = edit is not None and await edit_file(chosen.file, state, edit)
+        if sets_keep:
+            apply_retention(state, chosen.file, (KEEP,))
         if cron:
             return replace(record_cron_line(chosen, state, kind, line), edited=edited)
         if kind is JobKind.BACKUP and (upkeep := own_job(JobKind.UPKEEP, state)):

@@ -36,6 +36,7 @@ from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.schedules import note_scheduled_run, note_scheduled_start
 from etcdpilot.state.upkeep import TASKS, only_run
+from etcdpilot.workflows.change.outdated_copies import is_tracked
 from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
@@ -152,12 +153,13 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
     text = f"{saved.manifest.name} from {saved.manifest.member}, {plural(saved.manifest.keys, 'key')}, verified"
     warnings, troubles = saved.warnings, await store_warnings(saved.manifest, store, cluster.state)
     troubles += unfinished_work("contents", saved.lacks, Command("backup save"), wanted)
-    if wanted.backup is not None and wanted.backup.keep is not None:
-        pruned = await prune_both(store, wanted, wanted.backup.keep, cluster.root, delete=True)
-        text += f"; {plural(len(pruned.gone), 'old one')} deleted" if pruned.gone else ""
-        warnings += pruned.warnings
-        reasons = (*pruned.warnings, *(pruned.copy.warnings if pruned.copy else ()))
-        troubles += unfinished_work("retention", reasons, Command("backup prune"), wanted)
+    pruned = await prune_both(store, wanted, cluster.root, delete=True)
+    text += f"; {plural(len(pruned.gone), 'old one')} deleted" if pruned.gone else ""
+    warnings += pruned.warnings
+    reasons = (*pruned.warnings, *(pruned.copy.warnings if pruned.copy else ()))
+    needs_apply = pruned.has_pending_edit and is_tracked(wanted)
+    command = Command("apply") if needs_apply else Command("backup prune")
+    troubles += unfinished_work("retention", reasons, command, wanted)
     return TaskResult(Task.BACKUP, Outcome.DONE, ". ".join((text, *warnings)), troubles)
 
 
