@@ -10,9 +10,9 @@ from pathlib import Path
 from lab.support.paths import ROOT
 
 
-def unpack(commit: str, target: Path) -> Path | None:
-    """The source and the examples of a commit. None if git or the commit is missing."""
-    command = ["git", "-c", f"safe.directory={ROOT}", "archive", commit, "src", "examples"]
+def unpack(commit: str, target: Path, *more: str) -> Path | None:
+    """The source, the examples and `more` folders of a commit. None if git or it is missing."""
+    command = ["git", "-c", f"safe.directory={ROOT}", "archive", commit, "src", "examples", *more]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):

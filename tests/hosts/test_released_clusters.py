@@ -1,4 +1,4 @@
-"""A release has left a cluster, an adoption or a timer on hosts, and today's code goes on."""
+"""A release has left a cluster, a killed repair or a timer on hosts, and today's code goes on."""
 
 from __future__ import annotations
 
@@ -13,22 +13,21 @@ from etcdpilot.clusterfile.write import BACKUP_SECTION
 from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
 from lab.support.commits import unpack
 from lab.support.extent import LONG, only_long
+from tests.hosts.broken_cluster import USUAL, files_of
 from tests.hosts.host_option import run_there, selecting
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.tutorial_cluster import KEYS
-from tests.released.adoption import REPAIR, environment_in, leave_adoption, unpack_hosts
 from tests.released.copies import PLACE, copy_record
 from tests.released.inspection import INSTALLED
-from tests.released.program import ETCD, HERE, NO_HISTORY, RELEASES, releases_with
+from tests.released.killed_repair import REPAIR, environment_in, kill_repair, unpack_hosts
+from tests.released.program import ETCD, FIRST, HERE, LATEST, NO_HISTORY, RELEASES, releases_with
 
 FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"
 WITH_BINARIES_IN_LIB = ("804df4f", "e9ccf877")
 VARIANTS = ("as init writes it", "with flags and without TLS")
-# The short form tries each variant once. tests/local has a cluster of every release.
-CASES = list(
-    product(RELEASES, VARIANTS) if LONG else zip(("804df4f", "da6460ba"), VARIANTS, strict=True)
-)
+# The short form tries each variant once.
+CASES = list(product(RELEASES, VARIANTS) if LONG else zip((FIRST, LATEST), VARIANTS, strict=True))
 
 
 @pytest.mark.parametrize(("release", "variant"), CASES)
@@ -36,7 +35,7 @@ def test_a_cluster_of_a_release_needs_no_restart(lab, tmp_path, release, variant
     lab.clean(3 if LONG or variant == "as init writes it" else 1)
     tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
     site = Site(lab, tmp_path / "site").init(bare=True)
-    site.edit((BACKUP_SECTION, ""))  # the `init` of these releases wrote none
+    site.edit((BACKUP_SECTION, ""))  # the `init` of early releases wrote none
 
     def released(*words: str) -> None:
         done = lab.controller(
@@ -83,6 +82,23 @@ def moves_its_binaries_at_a_restart(site: Site) -> None:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.parametrize("release", releases_with("rebuild"))
+def test_the_rebuild_in_place_of_a_release_is_finished(three_hosts, tmp_path, release):
+    record, hosts = HERE / release / "rebuild", three_hosts.hosts
+    copy_record(record / "controller", tmp_path)
+    unpack_hosts(three_hosts, record)
+    staged_id, _ = hosts[0].output_of(f"cat $(find {USUAL.data} -name written)").split()
+    site, installed = Site(three_hosts, tmp_path), [files_of(host) for host in hosts]
+
+    site.run(*REPAIR, *selecting(hosts), env=environment_in(tmp_path), timeout=500)
+
+    require_keys(site)
+    assert staged_id in site.run("status", "-o", "json", *selecting(hosts)).stdout
+    assert [files_of(host) for host in hosts] == installed
+
+
+@only_long
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("release", releases_with("adoption"))
 def test_the_recorded_adoption_of_a_release_is_found_and_finished(three_hosts, tmp_path, release):
     record = HERE / release / "adoption"
@@ -96,7 +112,7 @@ def test_the_recorded_adoption_of_a_release_is_found_and_finished(three_hosts, t
 @pytest.mark.parametrize("release", releases_with("adoption"))
 def test_an_adoption_that_a_release_has_only_begun_is_finished(three_hosts, tmp_path, release):
     tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
-    leave_adoption(three_hosts, tree, tmp_path, "after:1")
+    kill_repair(three_hosts, tree, tmp_path, "after:1")
     # The survivor still runs, so its data is copied again.
     finish_adoption(Site(three_hosts, tmp_path), "rebuild")
 
@@ -111,12 +127,16 @@ def finish_adoption(site: Site, cure: str) -> None:
     assert report["healthy"] and report["cluster_file"] == str(file)
     assert "An earlier repair has adopted" in done.stderr
     assert cure in [each["cure"] for each in report["moves"]]
-    for host in hosts:
+    require_keys(site)
+    site.run("-f", str(file), "plan", "--exit-code", env=variables)
+
+
+def require_keys(site: Site) -> None:
+    for host in site.lab.hosts:
         kept = site.json_output(
             "kv", "get", "/kept/", "--prefix", "--endpoints", f"http://{host.address}:2379"
         )
         assert len(kept["kvs"]) == KEYS
-    site.run("-f", str(file), "plan", "--exit-code", env=variables)
 
 
 @only_long

@@ -28,7 +28,7 @@ def copy_record(source: Path, folder: Path, ports: Sequence[int] = PORTS) -> Non
         copy = folder / path.relative_to(source)
         if path.is_dir():
             copy.mkdir(mode=0o700)
-        elif path.suffix in (".db", ".state", ".export"):
+        elif path.suffix in (".db", ".state", ".export", ".tar"):
             copy.write_bytes(path.read_bytes())
         else:
             copy.write_text(moved(path.read_text(), folder, ports))

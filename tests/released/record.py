@@ -1,8 +1,7 @@
 """Records a release: `.venv/bin/python -m tests.released.record COMMIT`.
 
-It runs the code of that commit, and writes the folder tests/released/COMMIT, which the tests find
-by themselves. Commit the folder, and name it as `LATEST` in program.py. Its keys belong to a
-cluster that existed for a minute.
+It runs the code of that commit, and writes the folder tests/released/COMMIT. Commit the folder,
+and append it to `RELEASES` in program.py. Its keys belong to a cluster that existed for a minute.
 
     names.txt       commands and flags, keys of the cluster file, Python names
     output.txt      JSON fields, and the routes of the dashboard and the discovery service
@@ -21,6 +20,12 @@ If it has `repair` (recording then needs the test hosts of `make lab`):
     adoption/       the controller and the hosts after a `repair --host` that was killed
     rehearsal/      the state of a cluster that `restore --rehearse` has built from built/
     timers/         the units of `upkeep install` and `backup schedule`
+
+If it can prune kept copies, its `repair` adopts nothing. In place of adoption/, it has:
+
+    rebuild/        the controller and the hosts after a rebuild in place that was killed
+    regret/         a kept copy with its printed way back, a spared backup, and runs of the timer
+    kubernetes/proposal.json    a proposal of the operator that waits, in the simulated Kubernetes
 """
 
 from __future__ import annotations
@@ -35,10 +40,11 @@ from pathlib import Path
 from lab.hosts import Lab
 from lab.support.commits import unpack
 from lab.support.local.commands import Folder
-from tests.released.adoption import leave_adoption, pack_hosts
 from tests.released.copies import PLACE, PORTS
 from tests.released.facts import write_facts
-from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, Program
+from tests.released.killed_repair import MOMENTS, kill_repair, pack_hosts
+from tests.released.program import ANONYMOUS, ETCD, HERE, NO_ETCD, PROJECT, Program
+from tests.released.regret import record_regret
 from tests.released.session import Session
 from tests.released.team_session import TeamSession
 
@@ -50,6 +56,7 @@ def record(tree: Path, target: Path) -> None:
     shutil.copytree(ETCD.directory, PLACE / "etcd")
     program = Program(tree, Folder.at(PLACE, ETCDPILOT_ETCD=str(PLACE / "etcd")))
     session = Session(program, PLACE / "etcd", PORTS)
+    keeps_copies = program.offers("--kept-copies", "backup", "prune")
     session.plan()
     shutil.copytree(PLACE, target / "planned", ignore=LEFT_OUT)
     session.build()
@@ -58,7 +65,7 @@ def record(tree: Path, target: Path) -> None:
     if program.offers("repair"):
         record_rehearsal(program, target / "rehearsal")
         record_timers(program, target / "timers")
-        record_adoption(tree, target / "adoption")
+        record_killed_repair(tree, target / ("rebuild" if keeps_copies else "adoption"))
     session.look()
     session.end()
     (PLACE / "team").mkdir(mode=0o700)
@@ -70,6 +77,18 @@ def record(tree: Path, target: Path) -> None:
     write_facts(target / "output.txt", session.facts | team.facts)
     write_facts(target / "names.txt", program.inspect("names"))
     record_examples(program, target / "examples")
+    if keeps_copies:
+        record_proposal(program, target / "kubernetes" / "proposal.json")
+        program.folder.destroy()
+        PLACE.mkdir(mode=0o700)
+        shutil.copytree(ETCD.directory, PLACE / "etcd")
+        record_regret(session, target / "regret")
+
+
+def record_proposal(program: Program, target: Path) -> None:
+    own_lab = f"import sys; sys.path.insert(0, {str(program.tree)!r})"
+    script = f"runpy.run_path({str(HERE / 'proposal.py')!r}, run_name='__main__')"
+    target.write_text(program.python("-c", f"{ANONYMOUS}; {own_lab}; {script}"))
 
 
 def record_rehearsal(program: Program, target: Path) -> None:
@@ -93,9 +112,9 @@ def record_timers(program: Program, target: Path) -> None:
         (target / name).write_text(text)
 
 
-def record_adoption(tree: Path, target: Path) -> None:
+def record_killed_repair(tree: Path, target: Path) -> None:
     with Lab.up(3) as lab:
-        leave_adoption(lab, tree, PLACE)
+        kill_repair(lab, tree, PLACE, MOMENTS[target.name])
         left_out = shutil.ignore_patterns("lock", ".gitignore")
         shutil.copytree(PLACE / "etcdpilot", target / "controller" / "etcdpilot", ignore=left_out)
         pack_hosts(lab, target)
@@ -147,7 +166,7 @@ def require_nothing_of_this_machine(folder: Path) -> None:
 
 def main(commit: str) -> None:
     with tempfile.TemporaryDirectory() as scratch:
-        tree, target = unpack(commit, Path(scratch) / "tree"), Path(scratch) / "record"
+        tree, target = unpack(commit, Path(scratch) / "tree", "lab"), Path(scratch) / "record"
         if tree is None:
             sys.exit(f"git does not know the commit {commit}.")
         PLACE.mkdir(mode=0o700)

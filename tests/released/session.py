@@ -79,6 +79,7 @@ UNSTEADY = (
     r"\.(placeholders|details|unchecked)\[|\.status\.worst\.",  # only some findings have them
     r"\.last_hour\[",  # slow requests and elections
     r"^(\.events)?\[]\.members\[|^\.prefixes\[|]\.(memory|read|quota)=",  # not yet measured
+    r"]\.(cpu|fsync|requests)=",  # rates need two readings
 )
 
 

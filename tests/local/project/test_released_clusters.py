@@ -16,15 +16,13 @@ from lab.support.extent import long_case, only_long
 from lab.support.local.commands import Folder
 from tests.released.program import (
     ETCD,
-    FIRST,
-    LATEST,
     NO_ETCD,
     NO_HISTORY,
     PROJECT,
     RELEASES,
     Program,
+    oldest_and_newest,
     releases_with,
-    with_long_cases,
 )
 from tests.released.session import Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
@@ -43,7 +41,7 @@ def tree_of(tmp_path_factory) -> Callable[[str], Path]:
     return unpacked
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=oldest_and_newest(RELEASES))
 def tree(request, tree_of) -> Path:
     return tree_of(request.param)
 
@@ -69,7 +67,6 @@ def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
     assert folder.members() == {}
 
 
-@pytest.mark.parametrize("tree", with_long_cases(RELEASES, FIRST, LATEST), indirect=True)
 def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):
     released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
     released.run("up", "--members", "1")
@@ -118,7 +115,7 @@ def test_a_plan_of_a_release_for_a_change_is_refused_while_the_cluster_differs(f
 
 
 @pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
-@pytest.mark.parametrize("tree", with_long_cases(releases_with("team"), "da6460ba"), indirect=True)
+@pytest.mark.parametrize("tree", oldest_and_newest(releases_with("team")), indirect=True)
 def test_a_restore_in_which_a_release_was_killed_is_finished(folder, tree):
     released = TeamSession(Program(tree, folder), ETCD.directory, free_ports())
     released.build()

@@ -12,7 +12,8 @@ import pytest
 from cryptography import x509
 
 from etcdpilot.state.sealed_copy import open_copy
-from lab.support.extent import QUICK
+from etcdpilot.workflows.backup.prune import HAS_DELETED_KEYS
+from lab.support.extent import LONG, QUICK
 from lab.support.local.commands import Folder
 from tests.released.copies import PORTS, copy_record, moved
 from tests.released.facts import breaks, read_facts
@@ -25,9 +26,10 @@ from tests.released.program import (
     PROJECT,
     RELEASES,
     Program,
+    oldest_and_newest,
     releases_with,
-    with_long_cases,
 )
+from tests.released.regret import LATE_KEY, LATE_VALUE, unpack_regret
 from tests.released.session import KEYS, Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
 
@@ -66,14 +68,10 @@ def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
     assert found == {each: [] for each in RELEASES}
 
 
-@pytest.mark.quick
-@pytest.mark.parametrize(
-    "release", [FIRST] if QUICK else with_long_cases(RELEASES, FIRST, "da6460ba", LATEST)
-)
-def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
+@each_release
+def test_the_state_and_the_backups_of_a_release_are_read(folder, release):
     session = session_in(folder, free_ports())
     copy_record(HERE / release / "built", folder.path, session.ports)
-    authority = (folder.path / "state" / "ca.crt").read_text()
     assert "etcd-2" in session.run("status", code=1)
     assert "etcd-2" in session.run("journal")
     session.run("backup verify")
@@ -81,6 +79,38 @@ def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder
     (listed,) = json.loads(session.run("-o json backup list"))["backups"]
     manifest = json.loads((folder.path / "backups" / f"{listed['name']}.json").read_text())
     assert manifest.items() <= listed.items()
+
+
+@pytest.mark.parametrize("release", oldest_and_newest(releases_with("regret")))
+def test_the_way_back_that_a_release_has_printed_leads_to_its_kept_copy(folder, release):
+    session = session_in(folder, free_ports())
+    unpack_regret(HERE / release / "regret", session)
+    way_back = json.loads((folder.path / "way-back.json").read_text())
+    (kept,) = json.loads(session.run("-o json backup list"))["kept_copies"]
+    assert kept["name"] in way_back["restore"]
+    folder.run(*way_back["restore"], "--yes", "--yes-i-mean", "dev")
+    assert session.run(f"kv get {LATE_KEY} --raw").strip() == LATE_VALUE
+    assert keys_of(session) == KEYS
+
+
+@pytest.mark.parametrize("release", releases_with("regret"))
+@pytest.mark.parametrize("lost", ["*.spared", "fuller-backups.json"])
+def test_the_note_and_the_mark_of_a_release_each_spare_its_backup(folder, release, lost):
+    copy_record(HERE / release / "regret", folder.path)
+    session = session_in(folder)
+    (mark,) = folder.path.rglob("*.spared")
+    next(folder.path.rglob(lost)).unlink()
+    pruned = json.loads(session.run("-o json backup prune --yes"))
+    reasons = {each["name"]: each["reasons"] for each in pruned["kept"]}
+    assert reasons[f"dev/{mark.stem}"] == [HAS_DELETED_KEYS]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("release", [FIRST] if QUICK else oldest_and_newest(RELEASES))
+def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
+    session = session_in(folder, free_ports())
+    copy_record(HERE / release / "built", folder.path, session.ports)
+    authority = (folder.path / "state" / "ca.crt").read_text()
     session.run("restore latest --yes --yes-i-mean dev")
     assert keys_of(session) == KEYS
     assert (folder.path / "state" / "ca.crt").read_text() == authority
@@ -136,7 +166,7 @@ def test_a_first_plan_of_a_release_is_accepted_until_the_cluster_file_changes(fo
     assert "out of date" in folder.run(*words, code=4).err
 
 
-@pytest.mark.parametrize("release", with_long_cases(releases_with("team"), "da6460ba", LATEST))
+@pytest.mark.parametrize("release", releases_with("team"))
 def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder, release):
     record = HERE / release / "team"
     shutil.copytree(record, folder.path / "team")
@@ -152,9 +182,10 @@ def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder
     assert [each["kind"] for each in verified] == ["snapshot", "chain"]
     listed = json.loads(team.run("-o json backup list"))
     assert len(listed["periods"]) == 1 and not listed["stream_problems"]
-    assert json.loads(team.run("-o json backup drill --at latest"))["keys"] == len(KEYS) + 1
-    wanted = KEYS | {RECORDED_KEY: RECORDED_VALUE}
-    assert {key: team.recorded(key) for key in wanted} == wanted
+    if LONG or release == LATEST:
+        assert json.loads(team.run("-o json backup drill --at latest"))["keys"] == len(KEYS) + 1
+        wanted = KEYS | {RECORDED_KEY: RECORDED_VALUE}
+        assert {key: team.recorded(key) for key in wanted} == wanted
     assert (team.folder / "state" / "ca.crt").read_text() == (record / "ca.crt").read_text()
     assert json.loads(team.run("-o json pki status", code=None))["rotation"]["phase"] == "trusting"
 

@@ -33,7 +33,7 @@ from tests.unit.planning.sample_hosts import GOOD, host
 
 
 def test_all_released_commits_are_recorded():
-    assert {FIRST, "e9ccf877", "da6460ba", "26f8b04f", "e70a02a2"} <= set(RELEASES)
+    assert {path.parent.name for path in HERE.glob("*/names.txt")} == set(RELEASES)
 
 
 def test_commands_flags_keys_and_python_names_of_all_releases_still_exist():

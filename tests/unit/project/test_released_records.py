@@ -12,8 +12,10 @@ from etcdpilot.backups.interface import SnapshotStore, StoreFailed, StoreMissing
 from etcdpilot.backups.state_labels import label_of
 from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.state.directory import StateFolder, state_root
-from etcdpilot.state.records import COPIED_FOR, LAST_BACKUP, OPERATIONS
+from etcdpilot.state.records import BACKUP_MARKS, COPIED_FOR, LAST_BACKUP, OPERATIONS, TIMER_RUNS
+from etcdpilot.state.upkeep import TASKS
 from etcdpilot.workflows.backup.restore_plans import known_cluster_ids
+from etcdpilot.workflows.change.applied_retention import retention_in_force
 from etcdpilot.workflows.context.backup_stores import single_store
 from etcdpilot.workflows.context.cluster_file import read_file
 from tests.released import inspection
@@ -93,3 +95,22 @@ def test_the_adoption_of_a_release_has_its_cluster_and_its_open_recovery(tmp_pat
     assert file.parent.name.rpartition("-")[2] in known_cluster_ids(state)
     (operation,) = state.read(OPERATIONS)
     assert Path(operation.restore.source.path).is_file()
+
+
+@pytest.mark.parametrize("release", releases_with("regret"))
+def test_the_notes_of_a_released_timer_are_read(tmp_path, release):
+    """A note that cannot be decoded counts as missing, so no error would show its loss."""
+    copy_record(HERE / release / "regret", tmp_path)
+    state = StateFolder(tmp_path / "state")
+    assert state.read(TIMER_RUNS).last_run >= state.read(LAST_BACKUP).taken_at
+    assert state.read(BACKUP_MARKS)[-1].backup.name == state.read(LAST_BACKUP).name
+    assert [each.trouble.code for each in state.read(TASKS).open_problems] == ["BAK-031"]
+
+
+@pytest.mark.parametrize("release", releases_with("regret"))
+def test_the_retention_that_a_release_has_applied_stays_in_force(tmp_path, release):
+    copy_record(HERE / release / "regret", tmp_path)
+    file = tmp_path / "cluster.yaml"
+    file.write_text(file.read_text().replace("{last: 1}", "{daily: 2}"))
+    retention = retention_in_force(read_file(file)[0], StateFolder(tmp_path / "state"), notes=False)
+    assert retention.counts == {"last": 1, "daily": 2}

@@ -1,4 +1,4 @@
-"""Records an adoption in which `repair --host` was killed, and puts that record back on hosts.
+"""Records a `repair --host` that was killed, and puts that record back on hosts.
 
 The cluster was built from Debian's package, and two of its three members have lost their data.
 """
@@ -20,11 +20,15 @@ from tests.hosts.tutorial_cluster import Tutorial
 from tests.released.program import ANONYMOUS
 
 REPAIR = ("repair", "--yes", "--rebuild")
-# The units are replaced and the old data is renamed, but the new is not in place.
-MOMENT = "after:13"
+MOMENTS = {
+    # The units are replaced and the old data is renamed, but the new is not in place.
+    "adoption": "after:13",
+    # All members have their new files and are blocked, but none has swapped its data.
+    "rebuild": "after:6",
+}
 # Without the binaries and the preallocated parts of the WAL.
 PACK = (
-    "for wal in $(find /var/lib/etcd* -name '*.wal'); do "
+    "for wal in $(find /var/lib/etcd* -type f -name '*.wal'); do "
     "cp -a --sparse=always $wal /root/wal && mv /root/wal $wal; done; "
     "cd /; tar --sparse --hole-detection=raw --exclude='*.tmp' -cf /root/etcd.tar "
     f"$(ls -d etc/etcd* etc/default/etcd* var/lib/etcd* usr/local/bin/etcd* .{USUAL.unit}* "
@@ -40,7 +44,7 @@ def environment_in(folder: Path) -> dict[str, str]:
     return {"XDG_STATE_HOME": str(folder), "PATH": f"{ETCD.directory}:{os.environ['PATH']}"}
 
 
-def leave_adoption(lab: Lab, tree: Path, folder: Path, moment: str = MOMENT) -> None:
+def kill_repair(lab: Lab, tree: Path, folder: Path, moment: str) -> None:
     """Run the `repair` of `tree` until this moment, with `folder` as the home of its state."""
     cluster = Tutorial(lab, folder, USUAL)
     cluster.stop(*lab.hosts[1:])
@@ -61,7 +65,7 @@ def leave_adoption(lab: Lab, tree: Path, folder: Path, moment: str = MOMENT) -> 
 
 def pack_hosts(lab: Lab, target: Path) -> None:
     for host in lab.hosts:
-        assert not host.runs("etcd"), "Choose a MOMENT at which all members are stopped."
+        assert not host.runs("etcd"), "Choose a moment at which all members are stopped."
         host.run(PACK)
         shutil.copy(host.root / "root/etcd.tar", target / f"{host.name}.tar")
 
