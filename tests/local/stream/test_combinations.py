@@ -103,6 +103,7 @@ def test_the_second_store_and_the_private_key_are_enough(cluster: Recording) -> 
     assert "--decrypt-with" in cluster.run("restore", *advised, "--yes", code=3).err
     words += ("--decrypt-with", "key.txt")
     cluster.configure(copy=second, signed_by=signer, keep={"last": 1}, stream={"keep": "1s"})
+    cluster.run("apply", "--yes")
     cluster.run("backup", "save", "--scheduled")
     assert "No old backups" in cluster.run("backup", "prune", "--yes").out
     cluster.run(*words)
