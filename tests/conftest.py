@@ -15,7 +15,7 @@ from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
 from lab.support import forking
 from lab.support.etcd_versions import usual_etcd
 from lab.support.extent import LONG, QUICK, examples
-from tests.support.durations import FileTimes, put_slowest_first
+from tests.support.durations import FileTimes, ProcessorTimes, put_slowest_first
 from tests.support.long_results import reason_of
 
 # No time limit for an example: on a busy machine, a slow one does not mean that the code is slow.
@@ -106,7 +106,11 @@ def is_worker(config: pytest.Config) -> bool:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("--record-times") and not is_worker(config):
+    if not config.getoption("--record-times"):
+        return
+    if not config.getoption("numprocesses"):
+        config.pluginmanager.register(ProcessorTimes())
+    if not is_worker(config):
         config.pluginmanager.register(FileTimes())
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.durations import file_name
+from tests.support.durations import ProcessorTimes, file_name, processor_seconds
 
 PASSED, FAILED, SKIPPED, EXPECTED_FAILURE = "passed", "failed", "skipped", "failed as expected"
 NOT_RUN = "not run"
@@ -24,6 +24,7 @@ NOT_RUN = "not run"
 class Outcome:
     verdict: str = NOT_RUN
     seconds: float = 0
+    processor_seconds: float = 0
     reason: str = ""
 
 
@@ -67,6 +68,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     session.config.pluginmanager.register(Recorder(session))
+    if not session.config.getoption("numprocesses"):
+        session.config.pluginmanager.register(ProcessorTimes())
 
 
 class Recorder:
@@ -104,6 +107,7 @@ class Recorder:
             return
         outcome = self.running[report.nodeid]
         outcome.seconds += report.duration
+        outcome.processor_seconds += processor_seconds(report)
         if not report.passed and outcome.verdict != FAILED:
             outcome.verdict = EXPECTED_FAILURE if hasattr(report, "wasxfail") else report.outcome
             outcome.reason = reason_of(report)

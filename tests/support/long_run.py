@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from lab.support.paths import TESTS
-from tests.support.durations import parse_times
+from tests.support.durations import parse_times, row, updated_table
 from tests.support.long_results import FAILED, NOT_RUN, SKIPPED, Outcome, Results
 
 LOG = Path("build/long-tests.jsonl")
@@ -155,11 +155,12 @@ def run_part(part: Part, files: Sequence[str], deadline: float) -> bool:
 
 
 def save_times(results: Results) -> None:
-    times = parse_times(KNOWN_TIMES.read_text())
+    rows = []
     for file in filter(results.has_ended_well, results.tests):
-        times[file] = sum(outcome.seconds for outcome in results.of_file(file).values())
-    lines = [f"{times[file]:.1f}\t{file}\n" for file in sorted(times) if Path(file).exists()]
-    MEASURED_TIMES.write_text("".join(lines))
+        outcomes = results.of_file(file).values()
+        elapsed = sum(outcome.seconds for outcome in outcomes)
+        rows.append(row(file, elapsed, sum(outcome.processor_seconds for outcome in outcomes)))
+    MEASURED_TIMES.write_text(updated_table(KNOWN_TIMES.read_text(), rows))
 
 
 def summarize(results: Results, files: Sequence[str], broken_parts: Sequence[str]) -> int:
