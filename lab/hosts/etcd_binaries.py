@@ -174,6 +174,7 @@ def from_wheel(folder: Path) -> None:
 
 
 def from_modules(folder: Path, version: str) -> None:
+    os.environ.setdefault("GOGC", "400")  # the compiler spends less time on its garbage
     build(Version.parse(version), folder)
 
 

@@ -11,12 +11,14 @@ benchmark can use the helpers of the tests and still measures the start of the p
 
 from __future__ import annotations
 
+import dataclasses
 import gc
 import json
 import os
 import runpy
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -130,6 +132,8 @@ def server(inside: tuple[str, ...]) -> tuple[socket.socket, subprocess.Popen[byt
 
 def serve(requests: socket.socket) -> None:
     import_all()
+    warm_up()
+    gc.freeze()
     running: dict[int, int] = {}
     woken, wake = os.pipe()
     os.set_blocking(wake, False)
@@ -163,8 +167,20 @@ def import_all() -> None:
     for each in walk_packages(etcdpilot.__path__, "etcdpilot."):
         if not each.name.startswith(("etcdpilot.testing", "etcdpilot.__main__")):
             import_module(each.name)
-    import_module("etcdpilot.clusterfile.load").ClusterFile.model_rebuild()  # pydantic defers it
-    gc.freeze()
+
+
+def warm_up() -> None:
+    """Do once what each command would compute from the code alone, at its first use."""
+    from etcdpilot.clusterfile.load import ClusterFile
+    from etcdpilot.model.codec import hints_of
+
+    ClusterFile.model_rebuild()
+    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # OpenSSL loads its algorithms
+    for kind in gc.get_objects():
+        is_ours = isinstance(kind, type) and str(kind.__module__).startswith("etcdpilot.")
+        if is_ours and dataclasses.is_dataclass(kind):  # which computes the fields
+            with suppress(NameError):  # a type that is imported only for mypy
+                hints_of(kind)
 
 
 def report_ended(running: dict[int, int]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import functools
+import gc
 import shlex
 from collections.abc import Iterator
 from dataclasses import replace
@@ -26,7 +27,12 @@ VALUE = "VALUE"  # stands for what is only known when the program runs
 @functools.cache
 def modules() -> dict[str, ast.Module]:
     paths = sorted(SOURCE.rglob("*.py"))
-    return {str(path.relative_to(SOURCE)): ast.parse(path.read_text()) for path in paths}
+    gc.disable()  # it would visit these millions of nodes again and again
+    try:
+        return {str(path.relative_to(SOURCE)): ast.parse(path.read_text()) for path in paths}
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def literals(node: ast.expr, scope: ast.AST) -> list[str]:
