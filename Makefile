@@ -24,35 +24,40 @@ down: $(PROGRAM)        ## stop this cluster; its data stays
 # With `--dist loadfile`, one process runs all tests of a file, because they may share a cluster. `--no-loadscope-reorder` keeps
 # the order of tests/support/durations.py.
 PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder --record-times
-WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
+WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes --ignore tests/checks
 WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
+NOT_QUICK     := -m "not quick or lab"
 
 # The third process works while a test waits for etcd. Each further one would have to import all tests, too.
-test: $(STAMP)          ## test the most important things in about 3 minutes; needs no root
-	@ETCDPILOT_QUICK=1 $(PYTEST) -n 3 -m quick $(WITHOUT_HOSTS)
+test: $(STAMP)          ## test the most important things in 3 to 5 minutes; needs no root
+	@ETCDPILOT_QUICK=1 $(PYTEST) -n 3 -m "quick and not lab" $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, also the conventions
-	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios
+	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m "not lab" tests/unit tests/scenarios
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
-.PHONY: test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
+.PHONY: test-local test-local-and-hosts test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
 
-# The tests on Kubernetes often wait, so those without etcd run beside them.
-test-all: test lab      ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
-	@$(MAKE) --no-print-directory -j 1 test-local test-hosts
-	@$(MAKE) --no-print-directory -j 3 test-pods test-kubeadm test-without-etcd
+# Local members and Kubernetes often wait, so they run side by side, and the tests without etcd fill the gaps. Each of these three
+# takes its parts one after the other: with more at once, members miss their heartbeats.
+test-all: test lab $(CHECKS)  ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
+	@$(MAKE) --no-print-directory -j 3 test-local-and-hosts test-kubernetes test-without-etcd
+
+test-local-and-hosts: test-local
+	@$(MAKE) --no-print-directory test-hosts
 
 # Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
 	@$(BIN)/python lab/bin/require
-	@$(PYTEST) -n 4 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
+	@$(PYTEST) -n 4 $(NOT_QUICK) $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
 
 # These run separately, because a thread that has entered the network of a host stays in it.
 test-hosts: $(STAMP)
 	@$(BIN)/python lab/bin/require hosts
 	@$(PYTEST) -n 4 tests/hosts
 
-test-kubernetes: test-kubeadm test-pods
+test-kubernetes: test-pods
+	@$(MAKE) --no-print-directory test-kubeadm
 
 # These share a cluster, which a failed test may leave broken.
 test-kubeadm: $(STAMP)
@@ -63,16 +68,15 @@ test-pods: $(STAMP)
 	@$(BIN)/python lab/bin/require kubernetes
 	@$(PYTEST) tests/kubernetes/pods
 
-# `make test` has the other unit tests. The simulation takes what the tests in pods leave of both processors.
-test-without-etcd: $(STAMP)
-	@$(PYTEST) -m "not quick" tests/unit
-	@nice $(PYTEST) -n 2 tests/simulation
+# These never wait, so they give way to the other tests, and get more time for that. One of them runs mypy.
+test-without-etcd: $(CHECKS)
+	@nice -n 7 $(PYTEST) -n 2 --timeout 900 $(NOT_QUICK) $(WITHOUT_ETCD)
 
 # ONLY="hosts tests/local/pki" selects parts, folders or files, and SHARE=2/20 the second twentieth of them. With MINUTES=30, no test
-# begins after that time. CONTINUE=yes leaves out what has passed.
-LONG_RUN = $(BIN)/python -m tests.support.long_run --share $(SHARE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(CONTINUE),--continue)
+# begins after that time. CONTINUE=yes leaves out what has passed. SEED=2 takes other releases, layouts and kill points.
+LONG_RUN = $(BIN)/python -m tests.support.long_run --seed $(SEED) --share $(SHARE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(CONTINUE),--continue)
 
-test-long: $(STAMP) lab ## run all tests with all their variants; takes many hours, so see SHARE and MINUTES in tests/README.md
+test-long: $(CHECKS) lab ## run all tests, with releases and layouts in rotation; takes hours, so see tests/README.md
 	@$(LONG_RUN) $(ONLY)
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
@@ -113,18 +117,18 @@ SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
 
-faults: $(FAULTS)       ## run the long tests, and the generators of faults and random sequences; takes many hours
+faults: $(FAULTS)       ## run the long tests with all variants, and the generators of faults and random sequences; takes many hours
 
-faults-tests: $(STAMP) lab
-	@$(LONG_RUN) unit simulation local
+faults-tests: $(CHECKS) lab
+	@$(LONG_RUN) --full unit simulation local
 
 faults-tests-hosts: $(STAMP) lab
 	@$(BIN)/python lab/bin/require hosts
-	@$(LONG_RUN) hosts
+	@$(LONG_RUN) --full hosts
 
 faults-kubernetes: $(STAMP) lab
 	@$(BIN)/python lab/bin/require kubernetes
-	@$(LONG_RUN) kubeadm pods
+	@$(LONG_RUN) --full kubeadm pods
 
 faults-changes: $(STAMP) lab
 	@$(BIN)/python lab/bin/faults --seed $(SEED) --share $(SHARE)
@@ -225,13 +229,12 @@ ENGINE ?= $(shell command -v podman || echo docker)
 image:                  ## build the image of the operator; IMAGE=NAME names it, ENGINE=docker chooses the program
 	$(ENGINE) build --file Containerfile --tag $(IMAGE) .
 
-check: $(CHECKS)        ## check style, types, and the rules about imports
+check: $(CHECKS)        ## check style, types, imports and shell scripts
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/python -m pytest -q tests/checks
-	$(BIN)/python -m pytest -q tests/unit/project/test_platform_seam.py
 
 format: $(CHECKS)       ## correct the style of the code
 	$(BIN)/ruff check --fix .

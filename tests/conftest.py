@@ -10,24 +10,30 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
 from lab.support import forking
 from lab.support.etcd_versions import usual_etcd
-from lab.support.extent import LONG, QUICK, examples
+from lab.support.extent import FULL, LONG, QUICK, SEED, examples
+from tests.support import quick_tests, rotation
 from tests.support.durations import FileTimes, ProcessorTimes, put_slowest_first
 from tests.support.long_results import reason_of
 
 # No time limit for an example: on a busy machine, a slow one does not mean that the code is slow.
-# Only the long tests draw new examples, so that a commit that has passed once passes again.
+# Only `make faults` draws new examples, so that a commit that has passed once passes again.
 settings.register_profile(
     "etcdpilot",
     deadline=None,
-    derandomize=not LONG,
+    derandomize=not FULL,
     max_examples=examples(100),
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("etcdpilot")
+if not FULL:
+    # Hypothesis would parse all our modules for constants to draw. That takes each process
+    # seconds, and any edit would change the examples.
+    providers.is_local_module_file = lambda _path: False
 
 os.environ["ETCDPILOT_ETCD"] = usual_etcd()
 forking.allow()
@@ -49,40 +55,6 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 HERE = Path(__file__).parent
 HOSTS = HERE / "hosts"
-# Beginnings of the IDs of the tests that `make test` runs, beside those that are marked `quick`.
-QUICK_TESTS = (
-    "tests/unit/",
-    "tests/scenarios/",
-    "tests/simulation/test_fatal_changes.py",
-)
-# These read the whole source, fuzz, try every state, or run many commands.
-# `make test-all` runs them.
-SLOW_UNIT_TESTS = (
-    "tests/unit/project/test_architecture.py",
-    "tests/unit/project/test_benchmarks.py",
-    "tests/unit/cli/test_conventions.py",
-    "tests/unit/cli/test_one_way.py",
-    "tests/unit/cli/test_warnings.py",
-    "tests/unit/clusterfile/test_cluster_file_hostile.py",
-    "tests/unit/features/dashboard/test_dashboard_history.py",
-    "tests/unit/features/lint/test_lint_understanding.py",
-    "tests/unit/features/operator/test_operator_manifests.py",
-    "tests/unit/files/test_one_reader.py",
-    "tests/unit/kube/test_kube_api.py",
-    "tests/unit/libs/test_go_templates.py",
-    "tests/unit/libs/test_kubernetes_values.py",
-    "tests/unit/planning/test_existing_cluster.py::test_planning_again_after_every_cut_off",
-    "tests/unit/planning/test_repair_table.py::test_every_state_leads_to_health_without_harm[3-4]",
-    "tests/unit/project/test_fuzzing.py",
-    "tests/unit/project/test_long_run.py",
-    "tests/unit/project/test_platform_seam.py",
-    "tests/unit/project/test_suggested_commands.py",
-    "tests/unit/project/test_terms.py",
-    "tests/unit/project/test_without_kubernetes.py",
-    "tests/unit/workflows/test_command_table.py",
-    "tests/unit/workflows/test_rebuild_order.py",
-    "tests/unit/workflows/test_thousand_days.py",
-)
 WITH_REAL_MEMBERS = ("tests/local/", "tests/hosts/", "tests/kubernetes/")
 # These show that the deadlines which users get are long enough on a busy machine.
 WITH_USUAL_DEADLINES = (
@@ -114,16 +86,13 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(FileTimes())
 
 
-def is_listed_as_quick(test_id: str) -> bool:
-    return test_id.startswith(QUICK_TESTS) and not test_id.startswith(SLOW_UNIT_TESTS)
-
-
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """With `-m quick`, leave out the files without a quick test: each worker would compile them."""
-    if config.getoption("markexpr") != "quick" or not collection_path.match("test_*.py"):
+    """In `make test`, leave out the files without a quick test: each worker would compile them."""
+    if config.getoption("markexpr") != "quick and not lab" or not collection_path.match(
+        "test_*.py"
+    ):
         return None
-    file = collection_path.relative_to(config.rootpath).as_posix()
-    if is_listed_as_quick(file) or b"mark.quick" in collection_path.read_bytes():
+    if quick_tests.may_have_quick_tests(collection_path, config.rootpath):
         return None  # False would overrule `--ignore`
     return True
 
@@ -151,8 +120,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if is_worker(config):
         put_slowest_first(items)
     for item in items:
-        if is_listed_as_quick(item.nodeid):
-            item.add_marker(pytest.mark.quick)
+        quick_tests.mark(item)
+    if LONG:
+        real = [item for item in items if item.nodeid.startswith(WITH_REAL_MEMBERS)]
+        left_out = rotation.out_of_turn(real, SEED)
+        config.hook.pytest_deselected(items=list(left_out))
+        items[:] = [item for item in items if item not in left_out]
     if os.environ.get("ETCDPILOT_LAB") != "no":
         return
     for item in items:
@@ -181,5 +154,5 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.line(f"{number:>5}  {reason}")
     if QUICK:
         terminalreporter.line(
-            "These were the quick tests. `make test-all` runs those of CI, and `make test-long` all their variants."
+            "These were the quick tests. `make test-all` runs those of CI, and `make test-long` their variants."
         )

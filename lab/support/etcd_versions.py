@@ -12,6 +12,7 @@ from pathlib import Path
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.local_binaries import LocalBinary, cached, in_wheel, on_path
 from lab.support.extent import LONG, QUICK
+from lab.support.paths import cache_folder
 
 
 @dataclass(frozen=True)
@@ -31,18 +32,23 @@ class Etcd:
 
 def all_versions() -> list[Etcd]:
     """Oldest first; empty on a machine that has none."""
-    cache = (
-        Path(os.environ.get("ETCDPILOT_LAB_CACHE") or Path.home() / ".cache" / "etcdpilot-lab")
-        / "etcd"
-    )
+    if QUICK:
+        return list(quick_versions())
     found = {
         path.name: Etcd(path.name, path)
-        for path in cache.glob("[0-9]*")
+        for path in cache_folder().glob("etcd/[0-9]*")
         if (path / "etcd").exists()
     }
     for binary in found_without_lab():
         found.setdefault(str(binary.version), Etcd(str(binary.version), binary.directory))
     return sorted(found.values(), key=lambda each: Version.parse(each.version))
+
+
+@functools.cache
+def quick_versions() -> tuple[Etcd, ...]:
+    """The one release of `make test`: that in the wheel, whatever else this machine has."""
+    binaries = list(in_wheel()) or found_without_lab()
+    return tuple(Etcd(str(each.version), each.directory) for each in binaries[:1])
 
 
 def usual_etcd() -> str:
@@ -61,10 +67,8 @@ def found_without_lab() -> tuple[LocalBinary, ...]:
 
 
 def every_line() -> list[Etcd]:
-    """The newest release of each minor version (3.5, 3.6, …). With ETCDPILOT_QUICK=1, only that of
-    the newest minor version."""
-    newest = list({each.line: each for each in all_versions()}.values())
-    return newest[-1:] if QUICK else newest
+    """The newest release of each minor version (3.5, 3.6, …)."""
+    return list({each.line: each for each in all_versions()}.values())
 
 
 def usual_line(place: int) -> list[Etcd]:

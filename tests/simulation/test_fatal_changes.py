@@ -13,9 +13,8 @@ from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import NEW, OLD
 from lab.generators.simulate.world.machine import FATAL_OPTION
-from lab.support.extent import LONG, QUICK
+from lab.support.extent import kill_points
 
-not_quick = pytest.mark.skipif(QUICK, reason="does not run with ETCDPILOT_QUICK=1")
 pytestmark = pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])
 
 
@@ -48,6 +47,7 @@ def crash_first_changed_member(user, *, after_restarts):
     user.meanwhile = [crash] * 30
 
 
+@pytest.mark.quick
 def test_only_one_member_gets_the_change_and_a_repetition_is_refused(begin, in_pods):
     user = begin(in_pods=in_pods)
     before = processes(user)
@@ -61,7 +61,6 @@ def test_only_one_member_gets_the_change_and_a_repetition_is_refused(begin, in_p
     require_sound(user)
 
 
-@not_quick
 def test_a_restore_does_not_give_the_failed_change_to_all_members(begin, in_pods):
     user = begin(in_pods=in_pods)
     expect(user, "backup save", 0)
@@ -73,9 +72,9 @@ def test_a_restore_does_not_give_the_failed_change_to_all_members(begin, in_pods
     require_sound(user)
 
 
-@not_quick
 def test_after_a_kill_at_any_moment_no_second_member_gets_the_change(begin, in_pods):
-    for moment in range(1, 500, 1 if LONG else 9):
+    moments = kill_points(range(1, 500), every=9)
+    for moment in moments:
         user = begin(in_pods=in_pods)
         before = processes(user)
         set_lifetime(user, WITHIN_THE_WATCH)
@@ -85,10 +84,9 @@ def test_after_a_kill_at_any_moment_no_second_member_gets_the_change(begin, in_p
         assert user.type("apply").code in (3, 6), "\n".join(user.transcript)
         assert len(before.items() & processes(user).items()) == 2, "\n".join(user.transcript)
         require_sound(user)
-    assert moment > 1
+    assert moment > moments[0]
 
 
-@not_quick
 def test_a_stopped_member_that_starts_with_the_change_is_watched(begin, in_pods):
     user = begin(in_pods=in_pods)
     fault(user, "stop", 2)
@@ -99,9 +97,8 @@ def test_a_stopped_member_that_starts_with_the_change_is_watched(begin, in_pods)
     require_sound(user)
 
 
-@not_quick
 def test_if_etcd_ends_after_the_watch_the_corrected_file_and_one_apply_are_enough(begin, in_pods):
-    for seconds in range(20, 90, 1 if LONG else 22):
+    for seconds in kill_points(range(20, 90), every=22):
         user = begin(in_pods=in_pods)
         user.world.promises.has_fatal_members = True
         set_lifetime(user, AFTER_THE_WATCH)
@@ -116,7 +113,6 @@ def upgrade(user, in_pods):
     return f"upgrade {NEW}" + ("" if in_pods else f" --etcd-dir {user.site.binaries(NEW)}")
 
 
-@not_quick
 def test_a_member_that_answers_again_after_its_end_stops_an_upgrade(begin, in_pods):
     user = begin(in_pods=in_pods)
     crash_first_changed_member(user, after_restarts=2)
@@ -127,7 +123,6 @@ def test_a_member_that_answers_again_after_its_end_stops_an_upgrade(begin, in_po
     assert expect(user, "apply", 0).count("watching for 60 s") == 1
 
 
-@not_quick
 def test_no_release_is_rolled_back_after_the_cluster_version_has_risen(begin, in_pods, monkeypatch):
     user = begin(in_pods=in_pods)
     world, settle = user.world, user.world.settle
@@ -144,11 +139,11 @@ def test_no_release_is_rolled_back_after_the_cluster_version_has_risen(begin, in
     assert [each.version for each in world.processes] == [NEW] * 3
 
 
-@not_quick
 def test_a_power_cut_during_the_watch_is_not_blamed_on_the_change(begin, in_pods):
     if in_pods:
         pytest.skip("a node that boots counts as a restart of its containers")
-    for moment in range(1, 500, 1 if LONG else 12):
+    moments = kill_points(range(1, 500), every=12)
+    for moment in moments:
         user = begin()
         with user.site.editing() as document:
             document["etcd"].setdefault("options", {})["snapshot-count"] = 5000
@@ -160,4 +155,4 @@ def test_a_power_cut_during_the_watch_is_not_blamed_on_the_change(begin, in_pods
         wait(user, 40)
         expect(user, "apply", 0)
         require_sound(user)
-    assert moment > 1
+    assert moment > moments[0]

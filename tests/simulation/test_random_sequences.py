@@ -6,16 +6,19 @@ from lab.generators.simulate import advice, commands
 from lab.generators.simulate.copies import draw_copies
 from lab.generators.simulate.drawing import draw, draw_half_done
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink, story
-from lab.support.extent import LONG, QUICK, only_long
+from lab.support.extent import in_turn, long_case, only_long
 
-# `make test-all` includes `make test`, so the two take different seeds.
-SEEDS = range(1, 61) if LONG else range(1, 5) if QUICK else range(5, 21)
+SEEDS = [
+    pytest.param(range(1, 5), marks=pytest.mark.quick),
+    range(5, 21),
+    long_case(in_turn(range(21, 61))),
+]
 
 
-@pytest.mark.quick
+@pytest.mark.parametrize("seeds", SEEDS, ids=str)
 @pytest.mark.timeout(900)  # half a minute of processor time, but much more on a busy machine
-def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site):
-    for seed in SEEDS:
+def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site, seeds):
+    for seed in seeds:
         run = live(site, draw(seed))
         if run.ending == FAILED:
             pytest.fail(story(seed, *shrink(site, draw(seed), run)), pytrace=False)

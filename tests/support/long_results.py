@@ -34,13 +34,17 @@ class Results:
 
     tests: dict[str, list[str]] = field(default_factory=dict)
     outcomes: dict[str, Outcome] = field(default_factory=dict)
+    extent: dict[str, str] = field(default_factory=dict)  # the variables that chose the variants
 
     @classmethod
     def read(cls, log: Path) -> Results:
         results = cls()
-        lines = log.read_text().splitlines() if log.exists() else []
+        # Another part may be in the middle of the last line.
+        lines = log.read_text().split("\n")[:-1] if log.exists() else []
         for entry in map(json.loads, lines):
-            if "file" in entry:
+            if "extent" in entry:
+                results.extent = entry["extent"]
+            elif "file" in entry:
                 results.tests[entry["file"]] = entry["tests"]
             else:
                 results.outcomes[entry["test"]] = Outcome(**entry["outcome"])
@@ -59,6 +63,11 @@ class Results:
         """Like `has_passed`, but some tests may be skipped, such as those of another release."""
         verdicts = {outcome.verdict for outcome in self.of_file(file).values()}
         return PASSED in verdicts and not verdicts & {FAILED, NOT_RUN}
+
+
+def append(log: Path, **entry: object) -> None:
+    with log.open("ab", buffering=0) as file:
+        file.write(json.dumps(entry).encode() + b"\n")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -80,23 +89,19 @@ class Recorder:
         self.is_worker = hasattr(session.config, "workerinput")
         self.running: dict[str, Outcome] = defaultdict(lambda: Outcome(PASSED))
 
-    def append(self, **entry: object) -> None:
-        with self.log.open("ab", buffering=0) as log:
-            log.write(json.dumps(entry).encode() + b"\n")
-
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         """Count a file that cannot be imported, or is skipped as a whole, as one test."""
         if not report.passed:
             outcome = Outcome(report.outcome, reason=reason_of(report))
-            self.append(file=report.nodeid, tests=[report.nodeid])
-            self.append(test=report.nodeid, outcome=vars(outcome))
+            append(self.log, file=report.nodeid, tests=[report.nodeid])
+            append(self.log, test=report.nodeid, outcome=vars(outcome))
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         tests = defaultdict(list)
         for item in items:
             tests[file_name(item.nodeid)].append(item.nodeid)
         for file in tests:
-            self.append(file=file, tests=tests[file])
+            append(self.log, file=file, tests=tests[file])
         earlier = Results.read(self.log)
         items[:] = [item for item in items if earlier.outcome(item.nodeid).verdict != PASSED]
 
@@ -113,7 +118,7 @@ class Recorder:
             outcome.reason = reason_of(report)
         # A test whose process has crashed has no teardown.
         if report.failed or report.when == "teardown":
-            self.append(test=report.nodeid, outcome=vars(outcome))
+            append(self.log, test=report.nodeid, outcome=vars(outcome))
 
 
 def reason_of(report: pytest.TestReport | pytest.CollectReport) -> str:

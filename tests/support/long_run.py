@@ -6,12 +6,13 @@ import argparse
 import math
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,7 +20,7 @@ import pytest
 
 from lab.support.paths import TESTS
 from tests.support.durations import parse_times, row, updated_table
-from tests.support.long_results import FAILED, NOT_RUN, SKIPPED, Outcome, Results
+from tests.support.long_results import FAILED, NOT_RUN, SKIPPED, Outcome, Results, append
 
 LOG = Path("build/long-tests.jsonl")
 KNOWN_TIMES = TESTS / "durations-long.tsv"
@@ -37,15 +38,18 @@ class Part:
     guessed_seconds: float  # of a test function, in a file whose time was not measured
 
 
-# A file belongs to the first part that has its folder.
-PARTS = (
+ON_KUBERNETES = (
     Part("pods", ("tests/kubernetes/pods/",), 1, 120),
     Part("kubeadm", ("tests/kubernetes/",), 1, 120),
+)
+ELSEWHERE = (
     Part("hosts", ("tests/hosts/",), 3, 80),
     Part("unit", ("tests/unit/", "tests/scenarios/"), 2, 0.5),
     Part("simulation", ("tests/simulation/",), 2, 10),
     Part("local", ("tests/",), 3, 30),
 )
+# A file belongs to the first part that has its folder.
+PARTS = ON_KUBERNETES + ELSEWHERE
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -53,18 +57,17 @@ def main(arguments: Sequence[str]) -> int:
     LOG.parent.mkdir(exist_ok=True)
     if not options.continues:
         LOG.unlink(missing_ok=True)
+    extent = {"ETCDPILOT_SEED": str(options.seed), "ETCDPILOT_FULL": str(int(options.full))}
+    earlier = Results.read(LOG)
+    if earlier.extent not in ({}, extent):
+        sys.exit(f"{LOG} is of a run with {earlier.extent}. Use those, or leave out CONTINUE.")
+    append(LOG, extent=extent)
     began = time.time()
-    deadline = began + 60 * options.minutes
-    broken_parts = []
-    with suppress(KeyboardInterrupt):
-        for part in PARTS:
-            results = Results.read(LOG)
-            files = [file for file in options.files if part_of(file) is part]
-            files = [file for file in files if not results.has_passed(file)]
-            if files and time.time() < deadline and not run_part(part, files, deadline):
-                broken_parts.append(part.name)
+    files = [file for file in options.files if not earlier.has_passed(file)]
+    broken_parts = LongRun(files, began + 60 * options.minutes, extent).run()
     results = Results.read(LOG)
-    save_times(results)
+    if not options.full:
+        save_times(results)
     print(f"\nThe long tests, after {(time.time() - began) / 60:.0f} minutes of this run:")
     return summarize(results, options.files, broken_parts)
 
@@ -78,13 +81,20 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(
         "--continue", dest="continues", action="store_true", help="leave out what has passed"
     )
+    parser.add_argument(
+        "--seed", type=int, default=1, help="chooses releases, layouts and kill points"
+    )
+    parser.add_argument("--full", action="store_true", help="run all of them")
     options = parser.parse_args(arguments)
     files = set()
     for selection in options.only:
         if not (selected := files_of(selection)):
             parser.error(f"{selection} has no tests. Name a file, a folder, or one of {names}")
         files.update(selected)
-    options.files = share_of(expected_seconds(sorted(files)), *options.share)
+    options.files = []
+    for parts in (ON_KUBERNETES, ELSEWHERE):  # each share has some of both, to run side by side
+        of_parts = sorted(file for file in files if part_of(file) in parts)
+        options.files += share_of(expected_seconds(of_parts), *options.share)
     return options
 
 
@@ -98,7 +108,7 @@ def parse_share(text: str) -> tuple[int, int]:
 def files_of(selection: str) -> list[str]:
     files = []
     for path in Path("tests").rglob("test_*.py"):
-        if path.is_relative_to("tests/packaging"):  # needs what `make release` builds
+        if path.parts[1] in ("packaging", "checks"):  # of `make release` and `make check`
             continue
         if path.is_relative_to(selection) or part_of(path.as_posix()).name == selection:
             files.append(path.as_posix())
@@ -123,7 +133,7 @@ def expected_seconds(files: Sequence[str]) -> dict[str, float]:
 def share_of(seconds: Mapping[str, float], number: int, shares: int) -> list[str]:
     """Cut the files into shares of about the same duration, and return one.
 
-    Neighbours stay together, so that few shares have to build a Kubernetes."""
+    Neighbours stay together, so that a share starts few parts."""
     share_seconds = sum(seconds.values()) / shares
     files, elapsed = [], 0.0
     for file, duration in seconds.items():
@@ -133,25 +143,48 @@ def share_of(seconds: Mapping[str, float], number: int, shares: int) -> list[str
     return files
 
 
-def run_part(part: Part, files: Sequence[str], deadline: float) -> bool:
-    """Run the files, and tell whether pytest ended without a failure."""
-    print(f"== {part.name}", flush=True)
-    command = [sys.executable, "-m", "pytest", "-q", "--timeout=1800"]
-    command += ["-p", "tests.support.long_results", f"--results={LOG.absolute()}"]
-    command += [f"--deadline={deadline}", "--continue-on-collection-errors"]
-    processes = min(part.processes, len(files))
-    if processes > 1:
-        command += ["-n", str(processes), "--dist=loadfile", "--no-loadscope-reorder"]
-    environment = os.environ | {"ETCDPILOT_LONG": "1", "ETCDPILOT_QUICK": "0"}
-    process = subprocess.Popen([*command, *files], env=environment)
-    try:
-        code = process.wait()
-    except KeyboardInterrupt:
-        process.wait()  # pytest has got Ctrl-C too, and removes its hosts and clusters
-        raise
-    if code == pytest.ExitCode.INTERRUPTED:
-        return time.time() > deadline
-    return code in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+@dataclass
+class LongRun:
+    files: Sequence[str]
+    deadline: float
+    extent: dict[str, str]
+
+    def run(self) -> list[str]:
+        """Run Kubernetes, which mostly waits, beside the other parts. Name those that fail."""
+        # pytest gets Ctrl-C too, and needs time to remove its hosts and clusters.
+        former_handler = signal.signal(signal.SIGINT, self.begin_no_more)
+        try:
+            with ThreadPoolExecutor() as pool:
+                on_kubernetes = pool.submit(self.run_in_order, ON_KUBERNETES)
+                return self.run_in_order(ELSEWHERE) + on_kubernetes.result()
+        finally:
+            signal.signal(signal.SIGINT, former_handler)
+
+    def begin_no_more(self, *_signal: object) -> None:
+        self.deadline = 0
+
+    def run_in_order(self, parts: Sequence[Part]) -> list[str]:
+        broken_parts = []
+        for part in parts:
+            files = [file for file in self.files if part_of(file) is part]
+            if files and time.time() < self.deadline and not self.run_part(part, files):
+                broken_parts.append(part.name)
+        return broken_parts
+
+    def run_part(self, part: Part, files: Sequence[str]) -> bool:
+        """Run the files, and tell whether pytest ended without a failure."""
+        print(f"== {part.name}", flush=True)
+        command = [sys.executable, "-m", "pytest", "-q", "--timeout=1800"]
+        command += ["-p", "tests.support.long_results", f"--results={LOG.absolute()}"]
+        command += [f"--deadline={self.deadline}", "--continue-on-collection-errors"]
+        processes = min(part.processes, len(files))
+        if processes > 1:
+            command += ["-n", str(processes), "--dist=loadfile", "--no-loadscope-reorder"]
+        environment = os.environ | self.extent | {"ETCDPILOT_LONG": "1", "ETCDPILOT_QUICK": "0"}
+        code = subprocess.call([*command, *files], env=environment)
+        if code == pytest.ExitCode.INTERRUPTED:
+            return time.time() > self.deadline
+        return code in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
 
 
 def save_times(results: Results) -> None:

@@ -40,7 +40,7 @@ def read_defects(table: Path) -> list[Defect]:
 def run_test(test: str, folder: Path) -> tuple[str, str]:
     """Run a test against the copy in `folder`, and return its outcome and the output of pytest."""
     environment = dict(os.environ, PYTHONPATH=str(folder / "src"))
-    environment["ETCDPILOT_LONG"] = "0"
+    environment["ETCDPILOT_LONG"] = environment["ETCDPILOT_FULL"] = "0"
     environment["ETCDPILOT_QUICK"] = "1" if test.startswith("tests/unit/") else "0"
     # Otherwise a random test would first try the examples that have failed in earlier runs.
     environment["HYPOTHESIS_STORAGE_DIRECTORY"] = str(folder / "hypothesis")

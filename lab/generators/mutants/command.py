@@ -140,5 +140,5 @@ def command() -> int:
         sys.path.insert(0, str(copy / "src"))
         sys.dont_write_bytecode = False
         os.environ.update(PYTHONPATH=sys.path[0], TMPDIR=tempfile.tempdir)
-        os.environ.update(ETCDPILOT_QUICK="1", ETCDPILOT_LONG="0")
+        os.environ.update(ETCDPILOT_QUICK="1", ETCDPILOT_LONG="0", ETCDPILOT_FULL="0")
         return pytest.main([*PYTEST_OPTIONS, "--basetemp=tmp/fork", *run.options.tests], [run])

@@ -111,7 +111,7 @@ class Cluster(Folder):
         return Ended(done.returncode, done.stdout, done.stderr)
 
     def run_with_kills(
-        self, *verb: str, again: tuple[str, ...] = (), moments: tuple[str, ...] = EVERY_MOMENT
+        self, *verb: str, again: tuple[str, ...] = (), moments: Sequence[str] = EVERY_MOMENT
     ) -> int:
         """Run a command again and again, and kill it each time, until it reaches its end. Returns
         the number of rounds. A round kills the command once at each of the moments. `again` is the

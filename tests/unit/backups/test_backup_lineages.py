@@ -25,7 +25,7 @@ from etcdpilot.state.restores import note_former
 from etcdpilot.state.sealed_copy import new_key
 from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
-from lab.support.extent import LONG
+from lab.support.extent import LONG, in_turn
 from tests.unit.backups.sample_manifest import MANIFEST
 
 START = datetime(2024, 1, 1, tzinfo=UTC)
@@ -95,7 +95,7 @@ class Owner:
             return []
 
 
-@pytest.mark.parametrize("seed", range(40 if LONG else 3))
+@pytest.mark.parametrize("seed", in_turn(range(40)) if LONG else range(3))
 async def test_a_cluster_touches_only_its_own_files_and_keeps_its_last_sound_backup(tmp_path, seed):
     draw, folder = random.Random(seed), tmp_path / "store" / "prod"
     folder.mkdir(parents=True)

@@ -73,6 +73,7 @@ def test_files_are_only_written_in_ways_that_sync_them():
     assert unknown == []
 
 
+@pytest.mark.lab
 @pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
 def test_a_file_its_name_and_its_new_directories_are_synced_in_order(tmp_path):
     program = (

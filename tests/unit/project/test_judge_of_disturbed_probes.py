@@ -12,7 +12,17 @@ from lab.generators.broken.disturbed.cases import draw
 from lab.generators.broken.disturbed.disturbances import Disturbance, draw_failure
 from lab.generators.broken.disturbed.faults import IN_CONTAINERS, ON_HOSTS
 from lab.generators.broken.disturbed.summary import has_passed
+from lab.generators.broken.installation import RELEASES
+from lab.hosts.etcd_binaries import etcd_folder
 from lab.support.paths import ROOT
+
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.skipif(
+        not all((etcd_folder() / release).exists() for release in RELEASES),
+        reason="draws options from the help of etcd: run `make lab`",
+    ),
+]
 
 ALL = ("infra1", "infra2", "infra3")
 NO_LOG = Disturbance("log", "fails", "infra1", "journalctl", 1)

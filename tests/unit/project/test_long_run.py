@@ -72,9 +72,27 @@ def test_a_run_that_is_out_of_time_counts_what_is_left_and_is_no_success(write, 
         write(file, "def test_1(): pass\ndef test_2(): pass\ndef test_3(): pass")
     write("tests/local/test_later.py", "def test_it(): pass")
     write(long_run.LOG, "")
-    assert long_run.run_part(long_run.part_of(files[0]), files, deadline=0)
+    assert long_run.LongRun(files, 0, {}).run_part(long_run.part_of(files[0]), files)
     assert long_run.main(["--continue", "--minutes=0"]) == long_run.UNFINISHED
     assert "4 not run, 2 passed\nFiles not begun: 1\n" in capsys.readouterr().out
+
+
+MEETING = """
+import os
+from lab.support.waits import until
+
+def test_it():
+    os.mkdir("{own}" + os.environ["ETCDPILOT_SEED"])
+    until(lambda: os.path.exists("{other}7"), 120)
+"""
+
+
+def test_kubernetes_runs_beside_the_rest_and_another_seed_cannot_continue_the_run(write):
+    write("tests/kubernetes/test_a.py", MEETING.format(own="a", other="b"))
+    write("tests/local/test_b.py", MEETING.format(own="b", other="a"))
+    assert long_run.main(["--seed=7"]) == 0
+    with pytest.raises(SystemExit, match="leave out CONTINUE"):
+        long_run.main(["--seed=8", "--continue"])
 
 
 @pytest.mark.parametrize("shares", [1, 2, 7, 200])

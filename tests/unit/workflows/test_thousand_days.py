@@ -50,7 +50,7 @@ from etcdpilot.workflows.upkeep.unattended import (
     SpareUnusable,
     change_unattended,
 )
-from lab.support.extent import LONG
+from lab.support.extent import FULL, LONG, SEED
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.doubles.simulated_host import SimulatedHost
 from tests.support.states import writing
@@ -334,7 +334,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("world", range(50 if LONG else 1), indirect=True)
+@pytest.mark.parametrize("world", range(50) if FULL else [SEED if LONG else 0], indirect=True)
 def test_after_a_thousand_days_the_cluster_is_healthy_or_names_the_next_command(
     world: World,
 ) -> None:

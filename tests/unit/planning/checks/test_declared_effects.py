@@ -37,6 +37,7 @@ def test_no_step_inherits_its_effects():
     assert [each for each in get_args(Step) if "effects" not in vars(each)] == []
 
 
+@pytest.mark.lab
 def test_mypy_refuses_a_step_without_effects(tmp_path):
     with open(step_facts.__file__) as source:
         (tmp_path / "steps.py").write_text(source.read() + NEW_STEPS)

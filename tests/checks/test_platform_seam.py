@@ -9,7 +9,7 @@ import re
 import pytest
 
 from lab.support.paths import ROOT
-from tests.unit.project import pod_seam
+from tests.checks import pod_seam
 
 PACKAGE = ROOT / "src" / "etcdpilot"
 KINDS = {"local", "ssh", "external"}
