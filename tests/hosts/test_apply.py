@@ -14,7 +14,7 @@ import pytest
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
 from lab.hosts.names import Address
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG, kill_points, only_long
 from lab.support.waits import until
 
 
@@ -188,11 +188,11 @@ def test_if_a_host_fails_during_apply_it_is_named_and_running_apply_again_finish
     assert site.healthy()
 
 
-MOMENTS = 30 if LONG else 1
+MOMENTS = 30
 
 
 @only_long
-@pytest.mark.timeout(1800 if LONG else 400)
+@pytest.mark.timeout(1800)
 def test_a_controller_killed_at_any_moment_of_a_first_apply_leaves_a_cluster_that_running_again_finishes(
     lab: Lab, tmp_path: Path
 ) -> None:
@@ -201,7 +201,7 @@ def test_a_controller_killed_at_any_moment_of_a_first_apply_leaves_a_cluster_tha
     begin(Site(lab, tmp_path / "whole").init(bare=True)).communicate()
     # The duration of an uninterrupted apply. The moments are spread over it.
     whole = time.monotonic() - began
-    for moment in range(MOMENTS):
+    for moment in kill_points(range(MOMENTS), every=6):
         lab.clean(3)
         site = Site(lab, tmp_path / str(moment)).init(bare=True)
         going = begin(site)

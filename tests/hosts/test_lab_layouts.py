@@ -16,9 +16,8 @@ from tests.hosts.tutorial_cluster import Tutorial
 
 @only_long
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("name", FIELD_LAYOUTS)
-def test_a_member_keeps_its_keys_through_a_restart_and_a_reboot(name: str, tmp_path: Path) -> None:
-    layout = FIELD_LAYOUTS[name]
+@pytest.mark.parametrize("layout", FIELD_LAYOUTS.values(), ids=FIELD_LAYOUTS)
+def test_a_member_keeps_its_keys_through_a_restart_and_a_reboot(layout, tmp_path: Path) -> None:
     with Lab.up(1, node_image=str(engine_folder()) if layout.in_docker else "") as lab:
         site, host = Tutorial(lab, tmp_path, layout, members=1), lab.hosts[0]
         host.run(f"test -f {layout.data}/member/snap/db -a -f {layout.unit}")

@@ -9,7 +9,7 @@ import pytest
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site, pid
 from lab.support.etcd_versions import all_versions, every_line
-from lab.support.extent import LONG
+from lab.support.extent import FULL, LONG
 from lab.support.waits import until
 from tests.hosts.content import KEYS, content
 
@@ -69,7 +69,7 @@ def test_a_cluster_is_restored_on_its_own_hosts_however_often_the_controller_die
     refused = site.run("restore", "s.db", "--yes", code=3)
     assert "--yes-i-mean prod" in refused.stderr
     words: tuple[str, ...] = ("s.db", *MEANT)
-    moments = ("before:2", "after:1+0.05") if LONG else ("before:4",)
+    moments = ("before:2", "after:1+0.05") if FULL else ("before:4",)
     for _ in range(30):
         codes = []
         for moment in moments:
@@ -96,7 +96,7 @@ def test_a_cluster_is_restored_on_its_own_hosts_however_often_the_controller_die
             host.output_of("stat -c '%U %a' /var/lib/etcd /var/lib/etcd/member").split()
             == ["etcd", "700"] * 2
         )
-    if not LONG:
+    if not FULL:
         site.lab.hosts[1].reboot()
         until(site.healthy, 30)
 

@@ -12,7 +12,7 @@ import pytest
 
 from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, Site, bring_programs
-from lab.support.extent import LONG, only_long
+from lab.support.extent import only_long
 from lab.support.waits import until
 
 ROOT = Path(__file__).parent.parent.parent
@@ -87,7 +87,7 @@ def test_a_service_records_changes_as_long_as_the_cluster_file_asks_for_it(
     assert host.output_of(f"cd /srv; {ETCDPILOT} kv get a --at latest --raw").endswith("recorded")
 
 
-@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1: takes half an hour")
+@only_long
 @pytest.mark.timeout(3600)
 def test_certificates_of_three_minutes_never_expire_although_runs_are_killed(
     three_hosts: Lab, tmp_path: Path
@@ -106,5 +106,5 @@ def test_certificates_of_three_minutes_never_expire_although_runs_are_killed(
         site.run("kv", "put", "renewal", str(renewals))
         renewals += first_end(site) > before
         assert first_end(site) > time.time()
-        time.sleep(60)
+        time.sleep(25)  # a certificate is due after 20 s, and ten rounds outlast the first
     assert site.healthy()

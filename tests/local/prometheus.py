@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 import re
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -25,6 +26,13 @@ from lab.support.paths import cache_folder
 PROGRAMS = cache_folder() / "tools" / "prometheus" / "usr" / "bin"
 DURATION = re.compile(r"\b(\d+)([smhd])\b")
 SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+# No option sets how often the exporter checks hosts and certificates.
+HURRIED_PROGRAM = """
+from etcdpilot.cli.main import run
+from etcdpilot.features.monitor import collector
+collector.HOSTS_EVERY /= {faster}
+run()
+"""
 needs_prometheus = pytest.mark.skipif(
     not (PROGRAMS / "prometheus").exists(), reason="Prometheus is not installed: run `make lab`"
 )
@@ -86,16 +94,10 @@ def monitored(folder: Folder, *options: str, faster: int = 1) -> Iterator[Promet
         yaml.safe_dump({"rule_files": ["rules.yml"]} | scrape)
     )
     with ExitStack() as stack:
-        stack.enter_context(
-            ended_after(
-                folder.command(
-                    *("monitor", "export", "--listen", address, *options),
-                    *("--every", f"{max(1, 60 // faster)}"),
-                ),
-                folder,
-                "export.log",
-            )
-        )
+        exporter = [sys.executable, "-c", HURRIED_PROGRAM.format(faster=faster)]
+        exporter += ["monitor", "export", "--listen", address, *options]
+        exporter += ["--every", str(max(1, 60 // faster))]
+        stack.enter_context(ended_after(exporter, folder, "export.log"))
         command = [
             str(PROGRAMS / "prometheus"),
             "--config.file=prometheus.yml",

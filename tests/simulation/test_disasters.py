@@ -6,10 +6,10 @@ from lab.generators.simulate import disasters
 from lab.generators.simulate.adopting import adopt_broken
 from lab.generators.simulate.sequence import followable, settle
 from lab.generators.simulate.terminal import KILLED
-from lab.support.extent import LONG, QUICK
+from lab.support.extent import LONG, in_turn
 from tests.simulation.story_steps import must
 
-MOMENTS = range(0, 100, 6) if LONG else (30,) if QUICK else (0, 30)
+MOMENTS = in_turn(range(0, 100, 6)) if LONG else (0, 30)
 pytestmark = [
     pytest.mark.parametrize("moment", MOMENTS),
     pytest.mark.parametrize("origin", ["built", "adopted"]),

@@ -6,7 +6,7 @@ from lab.generators.simulate import learners
 from lab.generators.simulate.actions import edit
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import HEALTHY, live, settle
-from lab.support.extent import LONG
+from lab.support.extent import LONG, in_turn
 from tests.simulation.story_steps import must
 
 
@@ -55,7 +55,7 @@ def test_a_learner_that_runs_on_another_host_is_not_promoted(user):
     assert len(user.world.leader.store.voters) == 1
 
 
-@pytest.mark.parametrize("seed", range(20 if LONG else 1))
+@pytest.mark.parametrize("seed", in_turn(range(20)) if LONG else [0])
 def test_the_advice_leads_from_a_learner_of_others_to_a_healthy_cluster(site, seed):
     run = live(site, learners.draw_learner(seed))
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"

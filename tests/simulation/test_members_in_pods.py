@@ -13,7 +13,7 @@ from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import OLD_PATCHED
 from lab.generators.simulate.world.kubernetes.api import Upload
 from lab.generators.simulate.world.kubernetes.objects import labels_of, name_of
-from lab.support.extent import LONG, only_long
+from lab.support.extent import kill_points, only_long
 
 
 def voters(user):
@@ -49,7 +49,8 @@ def require_settled(user):
     ],
 )
 def test_the_same_command_finishes_after_a_kill_at_any_request(begin, command):
-    for moment in range(1, 2000, 1 if LONG else 47):
+    moments = kill_points(range(1, 2000), every=47)
+    for moment in moments:
         user = begin(in_pods=True)
         if user.type(command, killed_at=moment).code != KILLED:
             break
@@ -57,7 +58,7 @@ def test_the_same_command_finishes_after_a_kill_at_any_request(begin, command):
         is_done = "remove" in command and "has no member" in again.text
         assert again.code == 0 or is_done, "\n".join(user.transcript)
         require_settled(user)
-    assert moment > 1
+    assert moment > moments[0]
 
 
 def test_a_start_replaces_an_outdated_pod_that_runs_but_is_not_ready(begin):

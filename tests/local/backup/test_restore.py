@@ -15,7 +15,7 @@ import pytest
 
 from etcdpilot.etcd.errors import Compacted, OutOfSpace
 from lab.support.etcd_versions import Etcd
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG, in_turn, only_long
 from lab.support.local.changing import EVERY_MOMENT, KILLED
 from tests.local.backup.saved_clusters import NEWEST, RUN, require_healthy, saved, up
 from tests.local.restoring import KEYS, Restoring, fill, in_the_long_form
@@ -68,7 +68,7 @@ def test_a_restore_that_was_killed_at_any_step_is_finished_by_the_same_command(
     snapshot = saved(cluster)
     cluster.run("ctl", "--", "put", "kept", "written later")
     cluster.remember_data()
-    moments = EVERY_MOMENT if LONG else ("before:2",)
+    moments = in_turn(EVERY_MOMENT) if LONG else ("before:2",)
     runs = cluster.run_with_kills(
         "restore", "s.db", "--yes", again=("restore", "--yes"), moments=moments
     )

@@ -190,6 +190,7 @@ def put_until(folder: Folder, key: str, there) -> None:
         folder.run("ctl", "--", "put", key, "x")
 
 
+@pytest.mark.no_rotation
 def test_v2_commands_print_the_known_output_if_the_v2_api_is_enabled(etcd: Etcd, tmp_path: Path):
     if etcd.line >= (3, 6):
         pytest.skip("etcd has no v2 API from 3.6 on")

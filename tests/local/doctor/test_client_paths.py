@@ -38,7 +38,7 @@ from lab.support.local.commands import Folder
 from lab.support.local.raw_etcd import Binaries, Pki, RawCluster, binaries_of, free_ports
 from lab.support.paths import cache_folder
 
-pytestmark = pytest.mark.local
+pytestmark = [pytest.mark.no_rotation, pytest.mark.local]
 
 OLD = [
     Binaries(version, folder / "etcd", folder / "etcdctl", None)

@@ -64,11 +64,11 @@ def tried(harms: dict[str, tuple[Harm, str]]) -> list[str]:
 
 @asynccontextmanager
 async def filled(
-    folder: Path, line: tuple[int, int], count: int = 1
+    folder: Path, version: tuple[int, int], count: int = 1
 ) -> AsyncIterator[tuple[User, Member]]:
     """The user is on the machine of the last member, which is stopped."""
     async with AsyncExitStack() as cleanup:
-        cluster = Cluster(release(line), folder, cleanup)
+        cluster = Cluster(release(version), folder, cleanup)
         for member in cluster.configure(count):
             member.options["snapshot-count"] = "100"
         await cluster.start()
@@ -99,18 +99,18 @@ async def has_everything(user: User, member: Member) -> None:
     assert {PROOF, "/later", *(f"/app/{n}" for n in range(KEYS))} <= set(keys.split())
 
 
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("version", LINES)
 @pytest.mark.parametrize("harm", tried(OF_DATABASE))
 async def test_the_only_member_builds_its_damaged_database_again_from_the_wal(
-    tmp_path: Path, line: tuple[int, int], harm: str
+    tmp_path: Path, version: tuple[int, int], harm: str
 ) -> None:
-    async with filled(tmp_path, line) as (user, member):
+    async with filled(tmp_path, version) as (user, member):
         OF_DATABASE[harm][0](member.data / "member")
         await fails(member)
         first, *_ = await user.asks_doctor()
         assert first["rule"] == "DATA-016" and OF_DATABASE[harm][1] in first["what"], first
         assert "Its log says" in first["why"] and ".go:" not in first["why"]
-        if line >= (3, 7):  # it does not start without the database of its last snapshot
+        if version >= (3, 7):  # it does not start without the database of its last snapshot
             assert "repair --data-dir" in first["remedy"]
         await follow(first, user, member)
         await has_everything(user, member)
@@ -118,13 +118,13 @@ async def test_the_only_member_builds_its_damaged_database_again_from_the_wal(
 
 
 @only_long
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("version", LINES)
 @pytest.mark.parametrize("harm", [*tried(OF_WAL), *(f"silent {x}" for x in tried(OF_SILENT_WAL))])
 async def test_the_only_member_with_a_damaged_wal_is_restored_from_its_database(
-    tmp_path: Path, line: tuple[int, int], harm: str
+    tmp_path: Path, version: tuple[int, int], harm: str
 ) -> None:
     damage, words = OF_WAL.get(harm) or OF_SILENT_WAL[harm.removeprefix("silent ")]
-    async with filled(tmp_path, line) as (user, member):
+    async with filled(tmp_path, version) as (user, member):
         damage(member.data / "member")
         if harm in OF_WAL:
             await fails(member)
@@ -134,11 +134,11 @@ async def test_the_only_member_with_a_damaged_wal_is_restored_from_its_database(
         await has_everything(user, member)
 
 
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("version", LINES)
 async def test_a_damaged_member_waits_for_a_quorum_and_is_then_replaced(
-    tmp_path: Path, line: tuple[int, int]
+    tmp_path: Path, version: tuple[int, int]
 ) -> None:
-    async with filled(tmp_path, line, 3) as (user, member):
+    async with filled(tmp_path, version, 3) as (user, member):
         others = user.cluster.members[:2]
         for other in others:
             other.kill()
@@ -201,11 +201,11 @@ async def test_data_of_a_newer_release_is_not_called_damaged(
 
 
 @only_long
-@pytest.mark.parametrize("line", LINES)
+@pytest.mark.parametrize("version", LINES)
 async def test_a_member_that_was_only_stopped_is_started(
-    tmp_path: Path, line: tuple[int, int]
+    tmp_path: Path, version: tuple[int, int]
 ) -> None:
-    async with filled(tmp_path, line) as (user, member):
+    async with filled(tmp_path, version) as (user, member):
         first, *_ = await user.asks_doctor()
         assert (first["rule"], first["what"]) == ("CLU-004", "The member is down: it was stopped.")
         await follow(first, user, member)

@@ -20,7 +20,7 @@ import pytest
 
 from etcdpilot.workflows.pki.ca_rotation import phase_of
 from lab.support.etcd_versions import all_versions
-from lab.support.extent import LONG, only_long
+from lab.support.extent import FULL, LONG, only_long
 from lab.support.local.changing import Cluster
 from lab.support.local.dashboard_server import PATIENCE, Server, chromium_at, expect
 from lab.support.waits import until
@@ -320,7 +320,7 @@ def test_the_cas_are_rotated_through_three_plans(server: Server):
 
 
 @only_long
-@pytest.mark.timeout(4000)
+@pytest.mark.timeout(5000)
 def test_ten_open_pages_do_not_make_memory_grow(server: Server):
     assert server.process is not None
     statistics = Path(f"/proc/{server.process.pid}/status")
@@ -343,10 +343,9 @@ def test_ten_open_pages_do_not_make_memory_grow(server: Server):
         assert each.getresponse().status == 200
     look(20)
     before = memory()
-    end = time.monotonic() + 3600
-    while time.monotonic() < end:
+    for _ in range(720):  # the requests of an hour; `make faults` also waits for that hour
         look(1)
-        time.sleep(5)
+        time.sleep(5 if FULL else 0)
     assert memory() < before + 10_000, "the memory of the dashboard grew by 10 MB or more"
     for each in events:
         each.close()

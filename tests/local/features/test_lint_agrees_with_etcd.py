@@ -18,7 +18,7 @@ from lab.support.local.raw_etcd import free_ports
 from tests.local.features.trial_start import options_of, starts
 from tests.unit.features.lint.lint_runs import check
 
-pytestmark = pytest.mark.local
+pytestmark = [pytest.mark.no_rotation, pytest.mark.local]
 
 # What differs from GOOD. An option without a value is left out.
 ALWAYS = ["", "advertise-client-urls", "discovery-fallback=proxy"]

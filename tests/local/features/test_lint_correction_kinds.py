@@ -17,7 +17,7 @@ from lab.support.local.raw_etcd import Pki, free_ports
 from tests.local.features.trial_start import options_of, starts
 from tests.unit.features.lint.lint_runs import check, correct
 
-pytestmark = pytest.mark.local
+pytestmark = [pytest.mark.no_rotation, pytest.mark.local]
 
 PROBE = """\
 apiVersion: v1

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from lab.generators.doctor.real_faults import FAULTS, RealFault, client_of, settled
-from lab.support.extent import only_long
+from lab.support.extent import WRITES_PER_SECOND, only_long
 from lab.support.injection import inject
 from lab.support.load import LoadProcess
 from lab.support.local.changing import reserve_port_pairs
@@ -58,7 +58,7 @@ def test_planned_changes_raise_no_alert(tmp_path: Path) -> None:
         [each["client_urls"][0] for each in members],
         folder.path / "load.json",
         keys=folder.path / ".etcdpilot" / "dev",
-        rate=100,
+        rate=WRITES_PER_SECOND,
     )
     try:
         load.begin()
@@ -97,10 +97,6 @@ ALERTS = {
 }
 
 
-# The certificates of external clusters are checked every ten minutes.
-PATIENCE = {"a server certificate ends soon": 720}
-
-
 @only_long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
@@ -121,7 +117,7 @@ async def test_a_real_fault_raises_its_alert(fault: RealFault, folder: Folder) -
                 await asyncio.to_thread(
                     prometheus.wait_until,
                     lambda: expected in {name for name, _ in prometheus.firing()},
-                    PATIENCE.get(fault.title, 180),
+                    180,
                 )
 
 

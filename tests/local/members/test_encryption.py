@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Unavailable
 from lab.support.etcd_versions import Etcd, all_versions
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG, in_turn, only_long
 from lab.support.local.changing import KILLED, Cluster, had_quorum
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
@@ -108,7 +108,7 @@ def test_after_an_interruption_at_any_step_the_same_command_finishes_it(
         cluster.edit(f"mode: {old}", f"mode: {new}")
     else:
         cluster.edit("members:\n", "tls: {mode: off}\nmembers:\n")
-    cluster.run_with_kills("apply", "--yes", moments=("after:1+0.01", "before:2"))
+    cluster.run_with_kills("apply", "--yes", moments=in_turn(("after:1+0.01", "before:2")))
     assert schemes(cluster) == {towards}
     cluster.assert_healthy_and_unchanged(*NAMES)
 

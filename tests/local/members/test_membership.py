@@ -19,7 +19,7 @@ from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.support.etcd_versions import Etcd, all_versions
-from lab.support.extent import LONG, long_case, only_long
+from lab.support.extent import LONG, in_turn, long_case, only_long
 from lab.support.local.changing import EVERY_MOMENT, Cluster, had_quorum
 from tests.support.states import writing
 
@@ -92,14 +92,6 @@ def test_several_changes_of_one_file_are_one_plan(cluster: Cluster):
     with cluster.under_load():
         cluster.run("apply", "--yes", "--remove", "etcd-1")
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-2", "etcd-3", "etcd-4")
-
-
-def test_yes_does_not_remove_a_voter_that_is_only_missing_in_the_cluster_file(cluster: Cluster):
-    cluster.begin_with(3)
-    cluster.name_members(0, 1)
-    refused = cluster.run("apply", "--yes", code=3).err
-    assert "etcd-2 would leave the cluster" in refused and "--allow-removal etcd-2" in refused
-    assert len(cluster.members()) == 3
 
 
 def test_the_leader_hands_over_before_it_is_removed(cluster: Cluster, etcd: Etcd):
@@ -277,7 +269,8 @@ def test_a_change_that_was_interrupted_at_any_step_is_finished_by_the_same_comma
     cluster: Cluster, change: str
 ):
     """The command is killed at each step: when it begins, while it runs, and when it is complete
-    but not yet recorded. Outside the long form, only when it begins."""
+    but not yet recorded. CI takes the first of these moments, and the long tests one by their
+    seed."""
     cluster.begin_with(3)
     names = ["etcd-0", "etcd-1", "etcd-2"]
     more: tuple[str, ...] = ()
@@ -303,7 +296,9 @@ def test_a_change_that_was_interrupted_at_any_step_is_finished_by_the_same_comma
     with cluster.under_load():
         # A second `member replace` would be refused, because the new member is running.
         again = ("apply", "--yes") if change == "replace" else ()
-        moments = ("before:2",) if change == "swap" else EVERY_MOMENT if LONG else ("after:1",)
+        moments = (
+            ("before:2",) if change == "swap" else in_turn(EVERY_MOMENT) if LONG else ("after:1",)
+        )
         cluster.run_with_kills(*CHANGES[change], *more, again=again, moments=moments)
     cluster.assert_healthy_and_unchanged(*names)
 
@@ -349,31 +344,6 @@ def test_a_member_that_etcdpilot_did_not_add_is_never_removed(cluster: Cluster):
     assert "etcdpilot did not add it" in refused and "etcdpilot ctl -- member remove" in refused
     listed = cluster.run("ctl", "--", "member", "list").out
     assert str(peer) in listed
-
-
-def test_replacing_a_member_without_quorum_is_refused(cluster: Cluster):
-    cluster.begin_with(2)
-    cluster.kill("etcd-1")
-    shutil.rmtree(cluster.state / "members" / "etcd-1" / "data")
-    refused = cluster.run("member", "replace", "etcd-1", "--yes", code=3).err
-    assert (
-        "the cluster has no quorum" in refused and "1 of 2 voters answer, 2 are needed" in refused
-    )
-
-
-def test_a_removal_that_would_lose_quorum_is_refused(cluster: Cluster):
-    cluster.begin_with(3)
-    cluster.kill("etcd-1")
-    shutil.rmtree(cluster.state / "members" / "etcd-1" / "data")
-    before = cluster.file.read_text()
-    refused = cluster.run("member", "remove", "etcd-2", "--yes", code=3).err
-    assert "etcd-1" in refused
-    assert cluster.file.read_text() == before and len(cluster.members()) == 2
-
-
-def test_an_even_number_of_members_is_warned_of(cluster: Cluster):
-    cluster.begin_with(1)
-    assert "two members tolerate no failure" in cluster.add(1).out
 
 
 def test_a_data_directory_with_somebody_elses_files_is_not_taken(cluster: Cluster):

@@ -21,8 +21,8 @@ from etcdpilot.hosts.processes import all_processes
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from lab.support.crash_injection import last_begun
 from lab.support.etcd_versions import Etcd, usual_line
-from lab.support.extent import LONG
-from lab.support.local.changing import KILLED, Cluster
+from lab.support.extent import FULL, LONG
+from lab.support.local.changing import KILLED, Cluster, reserve_port_pairs
 from lab.support.local.commands import Folder
 from tests.local.empty_wal import remove_wal_entries
 
@@ -42,6 +42,16 @@ def state(folder: Folder) -> Path:
     return folder.path / ".etcdpilot" / "dev"
 
 
+@pytest.fixture(scope="module", params=usual_line(-1), ids=str)
+def untouched(request, tmp_path_factory):
+    """The folder and the status of a new cluster, for tests that change nothing."""
+    folder = Folder.at(tmp_path_factory.mktemp("untouched"))
+    try:
+        yield folder, up(folder, request.param, "--port", str(reserve_port_pairs()[0][0]))
+    finally:
+        folder.destroy()
+
+
 @pytest.mark.quick
 def test_up_starts_three_voters_with_the_calculated_ids(folder: Folder, etcd: Etcd):
     status = up(folder, etcd)
@@ -57,10 +67,8 @@ def test_up_starts_three_voters_with_the_calculated_ids(folder: Folder, etcd: Et
     folder.run("health")
 
 
-def test_every_listener_refuses_plain_text_and_clients_without_a_certificate(
-    folder: Folder, etcd: Etcd
-):
-    status = up(folder, etcd)
+def test_every_listener_refuses_plain_text_and_clients_without_a_certificate(untouched):
+    _, status = untouched
     for member in status["members"]:
         for url in (*member["client_urls"], *member["peer_urls"]):
             port = int(url.rsplit(":", 1)[1])
@@ -68,8 +76,8 @@ def test_every_listener_refuses_plain_text_and_clients_without_a_certificate(
             assert not completes_handshake(port, None), url
 
 
-def test_a_client_certificate_opens_the_client_port_and_no_peer_port(folder: Folder, etcd: Etcd):
-    status = up(folder, etcd)
+def test_a_client_certificate_opens_the_client_port_and_no_peer_port(untouched):
+    folder, status = untouched
     pair = (state(folder) / "client.crt", state(folder) / "client.key")
     for member in status["members"]:
         assert completes_handshake(int(member["client_urls"][0].rsplit(":", 1)[1]), pair)
@@ -90,8 +98,8 @@ def test_everything_that_up_writes_is_for_its_user_alone(folder: Folder, etcd: E
             assert mode == 0o600, path
 
 
-def test_up_again_changes_nothing_and_says_so(folder: Folder, etcd: Etcd):
-    up(folder, etcd)
+def test_up_again_changes_nothing_and_says_so(untouched):
+    folder, _ = untouched
     before = (folder.members(), modified(state(folder)))
     assert "Nothing to do" in folder.run("up").out
     assert (folder.members(), modified(state(folder))) == before
@@ -211,7 +219,7 @@ def test_members_that_died_before_their_first_entry_begin_again(tmp_path: Path, 
         here.destroy()
 
 
-MOMENTS = 24 if LONG else 3
+MOMENTS = 24 if FULL else 6 if LONG else 3
 
 
 @pytest.mark.timeout(600)  # a minute on a quiet machine

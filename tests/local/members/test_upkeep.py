@@ -244,7 +244,7 @@ def test_certificates_are_renewed_although_runs_are_killed_at_any_step(short_liv
         short_lived.run("kv", "put", "renewal", moment)
 
 
-@pytest.mark.skipif(not LONG, reason="only in the long form (ETCDPILOT_LONG=1): takes half an hour")
+@only_long
 @pytest.mark.timeout(3600)
 def test_certificates_of_three_minutes_never_expire(folder: Folder) -> None:
     begin(folder, leaf="3m")
@@ -259,7 +259,7 @@ def test_certificates_of_three_minutes_never_expire(folder: Folder) -> None:
         folder.run("kv", "put", "renewal", str(renewals))
         renewals += ends(folder) > before
         assert ends(folder) > time.time()
-        time.sleep(60)
+        time.sleep(25)  # a certificate is due after 20 s, and ten rounds outlast the first
 
 
 def forge_a_copy(dev: Folder) -> None:

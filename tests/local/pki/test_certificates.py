@@ -17,7 +17,7 @@ import pytest
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
 from lab.support.etcd_versions import all_versions
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG, in_turn, only_long
 from lab.support.local.changing import EVERY_MOMENT, KILLED
 from tests.local.pki.certified_cluster import ACCEPTED, NAMES, REFUSED, Certified
 from tests.support.accepted_certificates import (
@@ -86,7 +86,7 @@ def test_a_rotation_that_is_cut_off_is_finished_by_the_same_command(cluster: Cer
     cluster.begin_with(3)
     rotate = ("pki", "rotate-ca", "--yes")
     if LONG:
-        cluster.run_with_kills(*rotate, moments=EVERY_MOMENT)
+        cluster.run_with_kills(*rotate, moments=in_turn(EVERY_MOMENT))
     else:
         cluster.kill_at_each_then_finish(
             ("after:3+0.02", "before:6", "after:1", "before:13", "before:6", "after:9"), *rotate
@@ -166,12 +166,8 @@ def test_one_command_repairs_a_local_cluster_with_expired_certificates(
     cluster.expire_all_certificates()
     cluster.restart_all_and_expect_unhealthy()
     assert "expired" in cluster.run("pki", "status", code=1).out
-    moments = EVERY_MOMENT if LONG else ("before:6",)
-    if LONG:
-        cluster.check_after_kill = lambda: None  # there is no quorum until the rescue is complete
-        cluster.run_with_kills("pki", "rescue", "--yes", moments=moments)
-    else:
-        cluster.kill_at_each_then_finish(moments, "pki", "rescue", "--yes")
+    cluster.check_after_kill = lambda: None  # there is no quorum until the rescue is complete
+    cluster.run_with_kills("pki", "rescue", "--yes", moments=in_turn(EVERY_MOMENT))
     cluster.run("pki", "status")
     cluster.assert_healthy_and_unchanged(*NAMES)
 

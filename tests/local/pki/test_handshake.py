@@ -28,6 +28,8 @@ from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries, fre
 from tests.local.pki.tls_server import LOOPBACK, NOW, Files, new_authority, new_files, tls_server
 from tests.support.certificate_specs import peer_spec
 
+pytestmark = pytest.mark.no_rotation
+
 
 @dataclass
 class Member:

@@ -28,7 +28,12 @@ from tests.support.old_etcd import (
     needs_old_releases,
 )
 
-pytestmark = [pytest.mark.local, pytest.mark.timeout(1800), needs_old_releases]
+pytestmark = [
+    pytest.mark.no_rotation,
+    pytest.mark.local,
+    pytest.mark.timeout(1800),
+    needs_old_releases,
+]
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 
 

@@ -18,6 +18,7 @@ from lab.support.etcd_versions import Etcd, all_versions, every_line, usual_line
 from lab.support.local.raw_etcd import free_ports
 
 pytestmark = [
+    pytest.mark.no_rotation,
     pytest.mark.local,
     pytest.mark.skipif(
         not all_versions(),

@@ -18,7 +18,7 @@ from etcdpilot.etcd.txn import Delete, If, Put, Txn
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.moments import PastMoment
-from lab.support.extent import LONG
+from lab.support.extent import LONG, SEED
 from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import PATIENCE, Recorded, recorded_cluster
 
@@ -115,7 +115,7 @@ async def served_from(
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("binaries", usual_binaries()[: None if LONG else 1], ids=str)
 async def test_random_moments_equal_the_original(binaries: Binaries, tmp_path: Path) -> None:
-    seed = random.randrange(1 << 32) if LONG else 35
+    seed = SEED if LONG else 35
     print(f"seed {seed}")
     cluster = RawCluster(binaries, tmp_path / "etcd", tls=False, extra=CALM)
     async with recorded_cluster(cluster, tmp_path) as site:
