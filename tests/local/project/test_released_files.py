@@ -13,7 +13,7 @@ from cryptography import x509
 
 from etcdpilot.state.sealed_copy import open_copy
 from etcdpilot.workflows.backup.prune import HAS_DELETED_KEYS
-from lab.support.extent import LONG, QUICK
+from lab.support.extent import LONG
 from lab.support.local.commands import Folder
 from tests.released.copies import PORTS, copy_record, moved
 from tests.released.facts import breaks, read_facts
@@ -105,8 +105,9 @@ def test_the_note_and_the_mark_of_a_release_each_spare_its_backup(folder, releas
     assert reasons[f"dev/{mark.stem}"] == [HAS_DELETED_KEYS]
 
 
-@pytest.mark.quick
-@pytest.mark.parametrize("release", [FIRST] if QUICK else oldest_and_newest(RELEASES))
+@pytest.mark.parametrize(
+    "release", [pytest.param(FIRST, marks=pytest.mark.quick), *oldest_and_newest(RELEASES[1:])]
+)
 def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
     session = session_in(folder, free_ports())
     copy_record(HERE / release / "built", folder.path, session.ports)
