@@ -42,6 +42,8 @@ class ChartRelease:
         template["metadata"]["annotations"] = {"revision": str(self.revision)}
         pod = template["spec"]
         pod["terminationGracePeriodSeconds"] = int(values.get("terminationGracePeriodSeconds", 30))
+        if tag := values.get("image.tag"):
+            pod["containers"][0]["image"] = charts.image_with_tools(self.namespace, tag)
         login = f"root:{charts.PASSWORD}".replace("$", "$$")  # the kubelet expands variables
         check = ["etcdctl", "--user", login, "endpoint", "health"]
         if values.get("auth.rbac.create") == "false":

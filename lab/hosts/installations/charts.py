@@ -32,12 +32,13 @@ TOOLS = (
 )
 
 
-def image_with_tools(namespace: Namespace) -> str:
+def image_with_tools(namespace: Namespace, release: str = "") -> str:
     playground = namespace.playground
-    name = playground.etcd_image("3.5").replace("etcd:", "etcd-with-tools:")
+    release = release or playground.release("3.5")
+    name = pod_images.etcd_name(release).replace("etcd:", "etcd-with-tools:")
     for node in playground.nodes:
         if not pod_images.has_image(node, name):
-            base = pod_images.of_etcd(etcd_folder() / playground.release("3.5"), with_shell=True)
+            base = pod_images.of_etcd(etcd_folder() / release, with_shell=True)
             pod_images.load(pod_images.with_tools(base, name, TOOLS), node)
     return name
 

@@ -15,7 +15,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.errors import ClusterFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
@@ -170,10 +170,12 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
             raise ClusterFailed(
                 f"{name} is not in the member list any more.", remedy="Run the same command again."
             )
+        observed = await ask(context.connection)
         if not entry.is_learner:
+            if context.connection.raft_roles.is_hidden.get(entry.id):
+                raise StalePlanError(f"etcd now lists {name} as a voter, but raft does not.")
             context.remember_promoted(name, as_hex(entry.id))
             return ""
-        observed = await ask(context.connection)
         if not isinstance(observed.status(name), Known):
             return "it does not answer"
         if context.wanted.has_hosts:
@@ -304,6 +306,7 @@ async def hand_over_first(name: str, context: StepContext) -> None:
     candidates = []
     for other, status in observed.answers.items():
         is_other_voter = not status.is_learner and status.member_id != entry.id
+        is_other_voter &= not context.connection.raft_roles.is_hidden.get(status.member_id)
         has_same_history = status.leader in (0, entry.id)
         if other in context.wanted.names and is_other_voter and has_same_history:
             candidates.append((-status.raft_applied_index, other))

@@ -27,9 +27,11 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT
 from etcdpilot.model.edits import ServiceEdit
+from etcdpilot.model.etcd.learners import NEVER_VOTES, HiddenLearner
 from etcdpilot.model.facts import DRIFT, READY_LEARNER
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.sentences import listed
@@ -413,6 +415,15 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Only one learner may join at a time, so one that stays blocks all others."""
     foremost = max((each.raft_index for each in statuses_of(evidence).values()), default=0)
     for member in members_of(evidence):
+        if isinstance(member.entry, HiddenLearner):
+            what = "etcd lists the member as a voter, but raft keeps it as a learner."
+            remedy = Remedy("Let it rejoin:", Command("member replace {}", member.name))
+            if not member.entry.name:
+                remedy = Remedy("Remove it:", Command("member remove {}", member.name))
+            if evidence.managed or not quorum_of(evidence).holds:
+                remedy = Remedy(USE_REPAIR)
+            yield Finding.error("CLU-007", member.name, what, NEVER_VOTES, remedy)
+            continue
         if member.entry is None or not member.entry.is_learner or not member.entry.client_urls:
             continue
         blocks = "While it is a learner, no other member can join."

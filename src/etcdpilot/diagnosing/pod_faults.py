@@ -21,6 +21,7 @@ from etcdpilot.model.code_names import (
     POD_OUT_OF_MEMORY,
     UNREACHABLE_FROM_HERE,
 )
+from etcdpilot.model.etcd.learners import HiddenLearner
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -102,12 +103,12 @@ def needs_volumes(evidence: ClusterEvidence, *, is_split: bool) -> bool:
     return (is_split or has_suspect) and (has_all or quorum_of(evidence).holds)
 
 
-def chart_advice(evidence: ClusterEvidence, *, is_full: bool) -> Advice:
+def chart_advice(evidence: ClusterEvidence, *, is_full: bool, bars_rejoin: bool = False) -> Advice:
     """Say what is left to do when `repair` has no further step."""
     manager = evidence.manager
     if not isinstance(manager, InPods):
         return ""
-    if not (manager.has_claims or quorum_of(evidence).holds):
+    if not manager.has_claims and (bars_rejoin or not quorum_of(evidence).holds):
         return Remedy("Pods without claims cannot be rebuilt in place.", manager.recovery)
     return "" if is_full else manager.refusal
 
@@ -217,9 +218,11 @@ class PodAdviser:
 
     @property
     def should_rejoin(self) -> bool:
-        """Tell whether it keeps failing beside a quorum, and an empty member may do better.
+        """Tell whether it can never vote, or keeps failing beside a quorum and may work if empty.
         Start scripts have files of their own, so sound data does not rule that out."""
         pod, end, evidence = self.pod, self.pod.last_end, self.evidence
+        if self.member and isinstance(self.member.entry, HiddenLearner):
+            return pod.condition in HAS_VOLUME
         if self.works or pod.condition not in HAS_VOLUME or not quorum_of(evidence).holds:
             return False
         if self.wrong_value() or (end and end.is_out_of_memory):

@@ -14,6 +14,7 @@ from etcdpilot.etcd.dialer import answer_to, client_hello
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.learners import RaftRoles
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.channels import Tls
@@ -118,6 +119,7 @@ class ClusterConnection:
         self.before_change: BeforeChange | None = None  # awaited before every changing call
         self.peer_urls: dict[str, str] = {}  # by client URL, as the members' hosts show them
         self.reroute: Reroute | None = None
+        self.raft_roles = RaftRoles()
         self._client: CoreClient | None = None
         self._replaced: list[CoreClient] = []  # other tasks may still wait for their answers
 

@@ -30,6 +30,10 @@ DISCARDING = ("member replace", "member remove")
 REPAIR = Command("repair")
 ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
 USE_REPAIR = "Repair the cluster: " + REPAIR
+NO_SAFE_REJOIN = (
+    "Beside a single voter, a rejoin races with the start script, and can cost the quorum."
+)
+STOPS_CLUSTER = "A rebuild stops the whole cluster until its members have restarted."
 # The commands that repair.
 PURPOSES = {
     "recover password": "Set a new password for root",
@@ -102,6 +106,7 @@ class Repair:
     is_rollout: bool = False  # of edits in the cluster file, which `repair` leaves to `apply`
     edits: tuple[AdvisedEdit, ...] = ()
     means: Means = Means.PLAN
+    stops_quorum: bool = False  # a rebuild in place of a rejoin, which no other answer allows
 
     @classmethod
     def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:

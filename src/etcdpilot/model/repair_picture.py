@@ -138,6 +138,7 @@ class Picture:
     is_full: bool = False  # NOSPACE is raised, or about to be
     is_corrupt: bool = False  # CORRUPT is raised
     has_other_faults: bool = False
+    can_learn: bool = True  # False if a start script rules out a join as a learner
 
     def names(self, test: MemberTest) -> tuple[str, ...]:
         """Return the names of the members that pass the test."""
@@ -164,6 +165,17 @@ class Picture:
             lambda member: member.data is Data.GIVEN_UP and member.seat is Seat.VOTER
         )
         return not rivals and self.has_majority(lambda member: member.may_have_data)
+
+    @property
+    def has_single_voter(self) -> bool:
+        """Tell whether the quorum is one member, so that it would depend on a new voter."""
+        voters = self.names(lambda member: member.seat is Seat.VOTER and member.is_well)
+        return self.has_quorum and len(voters) == 1
+
+    @property
+    def bars_rejoin(self) -> bool:
+        """Tell whether the quorum can take a member neither as a learner nor as a spare voter."""
+        return self.has_single_voter and not self.can_learn
 
     def with_lost(self, names: Collection[str]) -> Picture:
         """Return the picture in which the hosts of these members are gone for good."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import json
 import os
 import re
 import shutil
@@ -11,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.hosts.member_data import BLOCKER
+from etcdpilot.libs.salvage.new_member import empty_wal
 from lab.hosts.installations import charts
 from lab.hosts.installations.chart_release import PATIENCE, ChartRelease, eventually
 from lab.hosts.kubernetes.helm import needs_helm
@@ -105,6 +108,69 @@ def test_a_lost_quorum_is_rebuilt_although_the_repair_is_killed(namespace: Names
     release.repair("--rebuild")
     release.require_upgradable()
     assert old_data(namespace, 0)
+
+
+def with_single_voter(namespace: Namespace) -> tuple[ChartRelease, list[str]]:
+    """Return a release whose etcd can hide a learner, and the peer URLs of its pods."""
+    release = ChartRelease(namespace, 10)
+    release.install("image.tag=3.5.30", "terminationGracePeriodSeconds=5")
+    charts.enable_auth(namespace, "etcd-0")
+    urls = sorted(re.findall(r"http\S+:2380", release.etcdctl(0, "member", "list")))
+    remove_member(release, 2)
+    remove_member(release, 1)
+    return release, urls
+
+
+def follow_doctor(release: ChartRelease, *more: str) -> None:
+    laptop = release.namespace.laptop
+    (line,) = lines_of(laptop.json_output("doctor", *release.selection)["next_step"])
+    print(laptop.run(*line.split()[1:], "--yes", *more, timeout=2 * PATIENCE).stdout)
+    release.require_key()
+    assert release.etcdctl(0, "member", "list").count(", started,") == 3
+
+
+@only_long
+def test_a_single_voter_gets_its_peers_back_only_by_a_rebuild(namespace: Namespace) -> None:
+    release, _ = with_single_voter(namespace)
+    release.first_finding("removed")
+    refused = release.repair("--accept-data-loss", code=3)
+    assert "stops the whole cluster" in refused.stdout + refused.stderr
+    namespace.laptop.run("member", "replace", "etcd-1", "--yes", *release.selection, code=3)
+    assert len(release.etcdctl(0, "member", "list").splitlines()) == 1
+    assert "OK" in release.etcdctl(0, "put", "late", "written")
+
+    follow_doctor(release)
+
+    assert "written" in release.etcdctl(2, "get", "late")
+
+
+@only_long
+def test_a_quorum_that_was_lost_to_a_hidden_learner_is_rebuilt(namespace: Namespace) -> None:
+    release, urls = with_single_voter(namespace)
+    add = ("member", "add", "new", "-w", "json", "--peer-urls")
+    added = json.loads(eventually(lambda: release.etcdctl(0, *add, urls[1], "--learner")))
+    learner = added["member"]["ID"]
+    release.etcdctl(0, "member", "update", f"{learner:x}", "--peer-urls", urls[1])
+    volume = namespace.volume_of("data-etcd-1")
+    for folder in ("snap", "wal"):
+        (volume / "new/member" / folder).mkdir(parents=True)
+    wal = empty_wal(learner, added["header"]["cluster_id"])
+    (volume / f"new/member/wal/{0:016}-{0:016}.wal").write_bytes(wal)
+    for path in (volume / "new", *(volume / "new").rglob("*")):
+        os.chown(path, 1001, 1001)
+    (volume / "data").rename(volume / "old")
+    (volume / "new").rename(volume / "data")
+    (namespace.volume_of("data-etcd-2") / "data/member/wal" / BLOCKER).mkdir()
+    eventually(lambda: "kept" in release.etcdctl(1, "get", "precious"))
+    assert "--rebuild" in release.repair(code=3).stderr
+    assert "OK" in release.etcdctl(0, "put", "late", "written")
+
+    eventually(lambda: release.etcdctl(0, *add, urls[2]))
+    assert "OK" not in release.etcdctl(0, "put", "without", "quorum")
+    assert "1 of 2 voters" in namespace.laptop.run("doctor", *release.selection, code=1).stdout
+    follow_doctor(release, "--rebuild")
+
+    assert "written" in release.etcdctl(2, "get", "late")
 
 
 @only_long

@@ -11,7 +11,7 @@ from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.converge.members import OwnJoiner
 from etcdpilot.planning.converge.membership import occupied_host_refusals
 from etcdpilot.planning.converge.rejoin import Departure, rejoin_steps
-from etcdpilot.planning.repair.volumes import VolumeJoiner
+from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from tests.unit.planning.checks.inputs import DATA, A, B, inputs, marker, running, status, stopped
 
 LEAVES = Departure((), RemoveMember(A, "a5", ""))
@@ -28,19 +28,22 @@ def test_the_data_of_a_voter_is_set_aside_only_after_its_removal(leaves):
 
 
 @pytest.mark.parametrize(
-    ("states", "can_learn", "votes"),
+    ("states", "can_learn", "is_safe"),
     [
-        ("dvv", True, False),
+        ("dvv", True, True),
+        ("-v", True, True),
+        ("-v", False, False),
         ("dvv", False, True),
         ("vv", False, False),
         ("vvvd", False, False),
         ("dvvvd", False, True),
     ],
 )
-def test_a_newcomer_votes_at_once_only_if_it_must_and_is_spare(states, can_learn, votes):
-    members = inputs(states=states).observed.membership
-    _, *steps = rejoin_steps(members, [LEAVES], VolumeJoiner(A, (), can_learn))
-    assert any(each.as_voter for each in steps) == votes
+def test_a_newcomer_votes_at_once_only_if_it_must_and_is_spare(states, can_learn, is_safe):
+    joiner = VolumeJoiner(A, (), can_learn)
+    plan = volume_plan(inputs(states=states), joiner, has_old_id=False, joins=True)
+    assert any(each.step.as_voter for each in plan.steps) != can_learn
+    assert any("cannot rejoin" in each.what for each in plan.refusals) != is_safe
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.model.errors import HostFailed, StalePlanError
+from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.membership import Membership, MemberState
@@ -100,7 +100,7 @@ class Release:
         others = Membership.from_states({str(x.id): MemberState.VOTING for x in self.others})
         while True:
             with suppress(StalePlanError):
-                for step in rejoin_steps(others, (), VolumeJoiner("m", URLS, rejoin.can_learn())):
+                for step in rejoin_steps(others, (), VolumeJoiner("m", URLS, self.chart >= 11)):
                     await rejoin.take(step)
                 return rejoin.old_data[0]
 
@@ -122,9 +122,11 @@ async def test_it_joins_whenever_the_script_empties_the_volume(tmp_path, chart, 
     assert (tmp_path / aside / "old").exists()
 
 
-async def test_a_single_voter_gets_neither_a_second_nor_a_learner_that_seems_to_vote(tmp_path):
-    release = Release(tmp_path, 10, working=1)
-    with pytest.raises(HostFailed):
-        await release.rejoin()
-    assert {each.is_learner for each in release.added} == {True}
-    assert release.entry is None
+async def test_no_voter_is_added_to_a_list_that_a_script_has_enlarged(tmp_path):
+    release = Release(tmp_path, 10, working=3)
+    member = SimpleNamespace(place=SimpleNamespace(peer_urls=URLS))
+    rejoin = ChartRejoin(member, SimpleNamespace(cluster=release), release, working=2)
+    (step,) = VolumeJoiner("m", URLS).admit(as_voter=True)
+    with pytest.raises(StalePlanError):
+        await rejoin.take(step)
+    assert not release.added

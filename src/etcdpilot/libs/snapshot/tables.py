@@ -3,7 +3,8 @@ but for additions."""
 
 import json
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from contextlib import suppress
+from typing import Any, Literal, TypeVar
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.records import fields
@@ -21,6 +22,7 @@ from etcdpilot.libs.snapshot.table_values import (
 from etcdpilot.libs.varint import signed
 
 T = TypeVar("T")
+MALFORMED = (ValueError, TypeError, KeyError, AttributeError, RecursionError)
 PERMISSIONS = {0: "read", 1: "write", 2: "readwrite"}
 
 
@@ -31,7 +33,7 @@ def read_tables(database: BoltFile) -> Tables:
     def entries(bucket: bytes, read: Callable[[bytes, bytes], T]) -> tuple[T, ...]:
         try:
             return tuple(read(key, value) for key, value in database.table(bucket).items())
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as wrong:
+        except MALFORMED as wrong:
             raise Corrupt("an entry is not what etcd writes there") from wrong
 
     auth = database.table(b"auth")
@@ -57,6 +59,14 @@ def read_progress(database: BoltFile) -> AppliedProgress:
         storage_version=meta.get(b"storageVersion", b"").decode(errors="replace"),
         cluster_version=cluster.get(b"clusterVersion", b"").decode(errors="replace"),
     )
+
+
+def raft_members(database: BoltFile, role: Literal["voters", "learners"]) -> frozenset[int]:
+    """Return the IDs with this role in raft's configuration. It is not stored before etcd 3.5."""
+    with suppress(*MALFORMED):
+        state = json.loads(database.table(b"meta")[b"confState"])
+        return frozenset(_as(int, each) for each in state[role])
+    return frozenset()
 
 
 def _number(table: Mapping[bytes, bytes], name: bytes) -> int:

@@ -75,7 +75,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "answer, or does not catch up.",
         "etcd accepts one learner at a time, so no other member can join. A learner has no vote.",
         "If it has caught up, promote it with `etcdpilot member promote`. Otherwise look at its log, or remove it "
-        "with `etcdpilot member remove NAME`.",
+        "with `etcdpilot member remove NAME`. One that etcd lists as a voter cannot be promoted, and must rejoin.",
     ),
     "CLU-009": Explanation(
         "A removed member still runs",

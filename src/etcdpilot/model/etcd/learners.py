@@ -1,8 +1,10 @@
-"""Which releases of etcd have learners."""
+"""Which releases of etcd have learners, and which can list one as a voter."""
 
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass, field
 
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
 
@@ -11,6 +13,36 @@ ADDS_A_VOTER = (
     "etcd before 3.4 has no learners. It would add a voter that does not run yet, which can cost "
     "the quorum."
 )
+NEVER_VOTES = (
+    "A `member update` of a learner does that before etcd 3.5.31 and 3.6.12. It does not vote, and "
+    "cannot be promoted."
+)
+
+
+class HiddenLearner(MemberEntry):
+    """Is a member that etcd lists as a voter, and that raft keeps as a learner (etcd#21694)."""
+
+    __slots__ = ()
+
+    @classmethod
+    def of(cls, entry: MemberEntry) -> "HiddenLearner":
+        """Return this entry with its true role."""
+        return cls(entry.id, entry.name, entry.peer_urls, entry.client_urls, is_learner=True)
+
+
+@dataclass
+class RaftRoles:
+    """Holds what one connection has found out about the listed voters, by their IDs."""
+
+    is_hidden: dict[int, bool] = field(default_factory=dict)
+    sought_in_snapshot: set[int] = field(default_factory=set)
+
+
+def can_hide_learners(version: str) -> bool:
+    """Tell whether `member update` turns a learner of this release into a `HiddenLearner`."""
+    release = Version.parse(version)
+    fixed = Version.parse("3.6.12" if release.line >= (3, 6) else "3.5.31")
+    return release.line >= FIRST_WITH_LEARNERS and release < fixed
 
 
 def without_learners(versions: Iterable[str | None]) -> Version | None:

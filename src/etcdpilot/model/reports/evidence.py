@@ -124,6 +124,7 @@ class MemberMetrics:
     compacted_revision: int | None = None
     keys: int | None = None  # also deleted ones, until they are compacted
     watchers: int | None = None
+    is_learner: bool = False  # False proves nothing after a raft snapshot
     watch_streams: int | None = None
     slow_watchers: int = 0  # they have not got all events yet
     pending_events: int = 0

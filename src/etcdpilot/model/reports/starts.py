@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum, auto
 from typing import TYPE_CHECKING
@@ -260,6 +260,17 @@ class DataReport:
     unapplied: int | None = 0  # writes in its WAL that its database lacks; None if they are many
     has_v2_keys: bool = False  # only looked for in data without v3 keys
     removed_ids: tuple[str, ...] = ()  # of the members that its cluster has removed for good
+    learner_ids: tuple[str, ...] = ()  # for raft, whatever the member list says
+
+    def is_learner_by(self, reports: Iterable[DataReport]) -> bool:
+        """Tell whether the newest data of its peers, and its own, have this member as a learner.
+
+        Either alone may be from before its promotion.
+        """
+        related = (each for each in reports if each.cluster_id == self.cluster_id)
+        peers = (each for each in related if each.member_id != self.member_id)
+        newest = max(peers, key=lambda each: each.applied, default=DataReport())
+        return self.member_id in self.learner_ids and self.member_id in newest.learner_ids
 
     @property
     def never_had_leader(self) -> bool:

@@ -79,6 +79,16 @@ class InPods(Manager):
     volumes: tuple[MemberVolume, ...] = ()
     obstacle: str = ""  # why `repair` leaves the volumes alone
     has_claims: bool = True
+    is_since_11: bool = False  # the release of Bitnami's chart
+
+    @property
+    def can_learn(self) -> bool:
+        """Tell whether a pod may rejoin as a learner.
+
+        Before chart 11, Bitnami's script runs `member update`, which makes a `HiddenLearner`.
+        Without a claim, each release of it adds its member as a voter.
+        """
+        return not self.joins_itself or (self.is_since_11 and self.has_claims)
 
     @property
     def page(self) -> str:

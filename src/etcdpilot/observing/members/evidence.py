@@ -52,6 +52,11 @@ from etcdpilot.observing.members.member_status import (
     status_at,
     time_to_answer,
 )
+from etcdpilot.observing.members.raft_roles import (
+    THOROUGH_BYTES,
+    learners_in_outage,
+    with_raft_roles,
+)
 from etcdpilot.observing.members.signs import with_own_signs, with_status
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.pages import context_of
@@ -214,6 +219,8 @@ class MemberProber:
             *(with_handshake(member, endpoints, connection) for member in members)
         )
         members = await self.with_second_chances(members, endpoints)
+        if isinstance(entries, Known):
+            entries, members = await self.with_true_roles(entries.value, members, endpoints)
         members = [with_own_signs(member) for member in members]
 
         now = datetime.now(UTC)
@@ -247,6 +254,26 @@ class MemberProber:
             entrances=entrances,
             returned=observed.returned,
         )
+
+    async def with_true_roles(
+        self,
+        entries: Sequence[MemberEntry],
+        members: Sequence[MemberEvidence],
+        endpoints: EndpointsByUrl,
+    ) -> tuple[Known[tuple[MemberEntry, ...]], list[MemberEvidence]]:
+        """Return the member list and the members, each with the role that raft gives it."""
+        for member_id in learners_in_outage(members):
+            self.connection.raft_roles.is_hidden.setdefault(member_id, True)
+        answers = []
+        for member in members:
+            endpoint = own_endpoint(member, endpoints)
+            if endpoint and isinstance(member.status, Known):
+                answers.append((endpoint, member.status.value))
+        entries = await with_raft_roles(entries, answers, self.connection, THOROUGH_BYTES)
+        by_id = {entry.id: entry for entry in entries}
+        return Known(entries), [
+            replace(each, entry=by_id[each.entry.id]) if each.entry else each for each in members
+        ]
 
     async def ask_endpoints(self) -> tuple[EtcdObservation, list[MemberEvidence]]:
         """Ask each given endpoint for its status and its HTTP pages, such as /metrics.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Set
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
@@ -22,6 +23,7 @@ from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.observing.members.raft_roles import QUICK_BYTES, THOROUGH_BYTES, with_raft_roles
 
 if TYPE_CHECKING:  # with gRPC
     from etcdpilot.etcd.client import CoreClient
@@ -56,6 +58,7 @@ async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -
             Unknown("no member accepts connections"),
             tuple((name, SILENT) for name in connection.endpoints),
         )
+    most_bytes = THOROUGH_BYTES if patience >= DECIDING_SECONDS else QUICK_BYTES
     # Members that had much time to find a leader, and found none, get little time now.
     patience = min(patience, ANSWER_SECONDS) if connection.without_quorum else patience
     within = time_to_answer(connection, patience)
@@ -72,8 +75,18 @@ async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -
     if patience >= DECIDING_SECONDS or connection.without_quorum:
         connection.without_quorum = not observed.answers
     if await corrects_schemes(connection, observed.statuses, listening, within):
-        return await ask_all(connection, listening, within)
-    return observed
+        observed = await ask_all(connection, listening, within)
+    if isinstance(observed.members, Unknown):
+        return observed
+    statuses = dict(observed.answers)
+    for name, status in observed.statuses:
+        if isinstance(status, DoesNotRead) and status.answer:
+            statuses[name] = status.answer
+    answers = [
+        (at, statuses[name]) for name, at in connection.endpoints.items() if name in statuses
+    ]
+    entries = await with_raft_roles(observed.members.value, answers, connection, most_bytes)
+    return replace(observed, members=Known(entries))
 
 
 async def ask_only(connection: ClusterConnection, names: tuple[str, ...]) -> EtcdObservation:

@@ -77,6 +77,7 @@ def read_metrics(body: str) -> MemberMetrics:
             if label(labels, "Remote") != NOBODY
         ),
         leader_changes=int(values.get("etcd_server_leader_changes_seen_total", 0)),
+        is_learner=values.get("etcd_server_is_learner") == 1,
         quota=whole(values, "etcd_server_quota_backend_bytes"),
         open_files=whole(values, "process_open_fds"),
         most_files=whole(values, "process_max_fds"),

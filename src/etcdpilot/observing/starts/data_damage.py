@@ -24,7 +24,7 @@ from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
 from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, StoredMember
-from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.tables import raft_members, read_tables
 from etcdpilot.libs.wal.frames import is_blank, is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.segment import SegmentPieces
@@ -88,6 +88,7 @@ class DatabaseReading:
     is_absent: bool = False  # the file is missing or empty
     is_large: bool = False  # so its keys were not read
     removed_ids: tuple[str, ...] = ()
+    learners: frozenset[int] = frozenset()
     has_auth: bool = False
     has_keyless_writes: bool = False
     is_full: bool = False
@@ -217,6 +218,7 @@ def data_report(
         members=tuple((as_hex(x.id), x.name, x.peer_urls) for x in database.members),
         stored=stored_members(database, wal, start),
         removed_ids=database.removed_ids,
+        learner_ids=learner_ids(database, wal),
         has_auth=database.has_auth,
         has_keyless_writes=database.has_keyless_writes,
         is_full=database.is_full,
@@ -287,6 +289,7 @@ def read_database(files: list[ListedFile], read: ReadPiece, limit: int) -> Datab
         tables = read_tables(database)
         found.progress, found.members = tables.progress, tables.members
         found.removed_ids = tuple(map(as_hex, tables.removed_members))
+        found.learners = raft_members(database, "learners")
         found.has_auth = tables.auth_enabled
         found.has_keyless_writes = tables.has_keyless_writes
         found.is_full = any(each.kind is AlarmKind.NOSPACE for each in tables.alarms)
@@ -394,6 +397,16 @@ def stored_members(
         for each in logged_members(start.v2_store, counting) or named.values()
         for known in (named.get(each.id, each),)
     )
+
+
+def learner_ids(database: DatabaseReading, wal: WalReading) -> tuple[str, ...]:
+    """Return raft's learners by the database, except those that a later entry may promote."""
+    learners = set(database.learners)
+    for log in wal.files:
+        for index, change in log.changes:
+            if index > database.applied and not number(change, 2):  # its type: it adds a voter
+                learners.discard(number(change, 3))
+    return tuple(map(as_hex, sorted(learners)))
 
 
 def voters_in(wal: WalReading, start: RaftSnapshot, logs: list[ListedFile]) -> int:

@@ -20,7 +20,11 @@ from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refus
 from etcdpilot.planning.checks.clocks import late_clock_refusals
 from etcdpilot.planning.checks.data import empty_restart_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
-from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
+from etcdpilot.planning.checks.learners import (
+    learner_support_refusals,
+    promotion_refusals,
+    upgrade_first,
+)
 from etcdpilot.planning.checks.lifetimes import expiry_refusals, reload_warnings
 from etcdpilot.planning.checks.new_services import with_services_tried
 from etcdpilot.planning.checks.nodes import node_refusals, with_control_plane
@@ -59,6 +63,7 @@ CheckName = Literal[
     "stopped members",
     "cluster ID",
     "learners",
+    "promotions",
     "processors",
     "static pods",
     "nodes",
@@ -104,6 +109,7 @@ CHECKS = (
     ),
     GeneralCheck("systems", NEEDING, system_refusals),
     GeneralCheck("learners", Trait.NEEDS_MAJORITY, learner_support_refusals),
+    GeneralCheck("promotions", Trait.NEEDS_MAJORITY, promotion_refusals),
     GeneralCheck("processors", Trait.INSTALLS | Trait.RESTARTS, processor_refusals),
     GeneralCheck("static pods", Trait.INSTALLS | Trait.RESTARTS, static_pod_refusals),
     GeneralCheck(

@@ -1,10 +1,16 @@
-"""Refuses to add a member unless every member is known to support learners."""
+"""Refuses to add or promote a learner if etcd cannot do that."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.learners import ADDS_A_VOTER, FIRST_WITH_LEARNERS, without_learners
+from etcdpilot.model.etcd.learners import (
+    ADDS_A_VOTER,
+    FIRST_WITH_LEARNERS,
+    NEVER_VOTES,
+    HiddenLearner,
+    without_learners,
+)
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
@@ -12,7 +18,7 @@ from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.upgrade_first import START_EMPTY, UPGRADE_FIRST, UpgradeFirst
-from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.last_runs import last_run_of
 from etcdpilot.planning.checks.proof import planned_steps
@@ -52,6 +58,20 @@ def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iter
             ),
             "I5",
         )
+
+
+def promotion_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse to promote a learner that etcd lists as a voter, unless it gets a new ID first."""
+    added = {step.member for step in steps if isinstance(step, AddLearner)}
+    promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
+    for name in sorted(promoted - added):
+        if isinstance(inputs.entries.get(name), HiddenLearner):
+            yield Refusal(
+                f"etcd lists {name} as a voter, but raft keeps it as a learner.",
+                NEVER_VOTES,
+                Remedy("Let it rejoin:", Command("member replace {}", name)),
+                "I5",
+            )
 
 
 def release_of(name: str, inputs: PlanningInput) -> Version | None:

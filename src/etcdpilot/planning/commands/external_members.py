@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.learners import HiddenLearner
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry
@@ -112,10 +113,11 @@ def leave(inputs: PlanningInput, name: str) -> Iterator[Step]:
 
 
 def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
-    """A member that is down leaves, and an empty one of its name joins; then as `join_plan`."""
+    """Replace a member that is down or can never vote by an empty one; then as `join_plan`."""
     if name in inputs.observed.membership.out_of_reach:
         return unreachable_plan(inputs, f"replace {name}")
-    if inputs.observed.membership.state_of(name) is not MemberState.DOWN:
+    is_down = inputs.observed.membership.state_of(name) is MemberState.DOWN
+    if not (is_down or isinstance(inputs.entries.get(name), HiddenLearner)):
         return join_plan(inputs, name, peer_urls)
     return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
 

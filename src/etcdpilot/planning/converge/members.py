@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.capabilities import Capability
+from etcdpilot.model.etcd.learners import HiddenLearner
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
@@ -122,7 +123,7 @@ def waits_for(name: str, newcomers: Sequence[MemberSpec], inputs: PlanningInput)
 
 
 def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
-    """Return the stopped learners that must be removed and added again, each with the reason.
+    """Return the learners that must be removed and added again, each with the reason.
 
     The leader knows how much data a learner had, and etcd exits if it has less. Its address cannot
     be updated: older releases then list it as a voter, and never promote it (etcd#21694).
@@ -132,6 +133,8 @@ def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
         name, host = member.name, inputs.observed.reachable.get(member.name)
         entry = inputs.entries.get(name)
         is_added = inputs.observed.membership.state_of(name) is MemberState.ADDED
+        if host and isinstance(entry, HiddenLearner):
+            reasons[name] = "etcd lists it as a voter, but raft keeps it as a learner"
         if not is_added or host is None or entry is None:
             continue
         # Only a member that has run before has a name in the list.

@@ -8,8 +8,8 @@ lacks acknowledged writes. So the old ID leaves before the data does, and the em
 ID that has never run.
 
 The quorum must not depend on the newcomer either, whose first start may fail. So it joins as a
-learner. Where a platform cannot run a learner, it votes at once, but only if the others are a
-quorum of the larger cluster without it.
+learner. Where a platform cannot run a learner, it votes at once. `volume_plan` refuses that unless
+the others are a quorum of the larger cluster without it.
 
 The member list shows how far an interrupted rejoin has come, so a new plan has the remaining steps.
 """
@@ -61,7 +61,7 @@ class Joiner(ABC):
     def admit(self, *, as_voter: bool) -> Iterable[Step]:
         """Return the steps that add the member to the cluster under a new ID.
 
-        `as_voter` is never set for one that `can_learn`.
+        `as_voter` is set unless it `can_learn`.
         """
 
     @abstractmethod
@@ -80,11 +80,8 @@ def rejoin_steps(
 
     Without a `joiner`, only the departures are planned, and a later plan adds the member.
     """
-    working = members.quorum.answering
     for departure in departures:
         yield from departure.steps
-        if members.state_of(departure.removal.member) is MemberState.VOTING:
-            working -= 1
         members = departure.removal.after(members)
     if joiner is None:
         return
@@ -92,8 +89,7 @@ def rejoin_steps(
     if state in (MemberState.ABSENT, MemberState.ADDED):
         yield from joiner.vacate(state)
     if state is MemberState.ABSENT:
-        is_spare = can_add_voter(len(members.names - {joiner.name}), working)
-        yield from joiner.admit(as_voter=is_spare and not joiner.can_learn)
+        yield from joiner.admit(as_voter=not joiner.can_learn)
     yield from joiner.start(state)
     if state not in (MemberState.VOTING, MemberState.DOWN):
         yield from joiner.promote()

@@ -40,6 +40,7 @@ def classify(cluster: ClusterSymptoms) -> Picture:
         is_full=cluster.is_full,
         is_corrupt=cluster.is_corrupt,
         has_other_faults=cluster.has_errors,
+        can_learn=cluster.traits.can_learn,
     )
     picture = with_unread_hosts(picture, cluster).with_lost(cluster.lost)
     return with_wishes(picture, cluster)

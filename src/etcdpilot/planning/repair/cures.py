@@ -157,7 +157,7 @@ def removal_reason(name: str, inputs: PlanningInput) -> str:
     may_work = not members.standing_of(name).has_failed
     if name in members.learners and may_work and name not in inputs.wanted.names:
         return "it is a learner that the cluster file does not have"
-    return "it cannot run with its data"
+    return learners_to_add_again(inputs).get(name, "it cannot run with its data")
 
 
 def overdue_certificates(inputs: PlanningInput) -> Iterator[WriteFiles]:

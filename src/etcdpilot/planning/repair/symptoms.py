@@ -60,6 +60,7 @@ class PlatformTraits:
     starts_itself: bool = False  # its supervisor has tried every start that could help
     asks_about_hosts: bool = False  # a rebuild needs to be told which unread ones are lost
     reads_all_volumes: bool = False  # a rebuild finds the missing members itself, and asks
+    can_learn: bool = True  # False if a start script rules out a join as a learner
 
 
 @dataclass(frozen=True, slots=True)

@@ -72,11 +72,13 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
 
     etcd adds no member while a voter is down or a learner is left, and we add none during an alarm.
     So the spent members leave first, the idle ones before those that still vote.
+    Where no rejoin is safe, a rebuild brings them back, if most members can start after it.
     """
     ailing = cluster.names(lambda member: member.seat is not Seat.OUT and not member.is_well)
     learners = cluster.names(lambda member: member.seat is Seat.LEARNER and member.is_well)
     spent = cluster.names(lambda member: member.is_spent)
     has_alarm = cluster.is_full or cluster.is_corrupt
+    can_restart = cluster.names(lambda member: member.is_well or member.must_rejoin)
     in_order = sorted(cluster.members, key=lambda each: (each.host is HostState.SILENT, each.works))
     for member in in_order:
         name = (member.name,)
@@ -89,7 +91,10 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
         elif member.is_spent:
             if member.name in cluster.resumable and member.may_have_data:
                 yield Move(Cure.START, name)
-            if member.stays and ailing in ((), name) and not (learners or has_alarm):
+            if cluster.bars_rejoin and not has_alarm:
+                if 2 * len(can_restart) > len(cluster.members):
+                    yield from rebuilding(cluster)
+            elif member.stays and ailing in ((), name) and not (learners or has_alarm):
                 yield Move(Cure.REJOIN, name)
             elif member.name in ailing and set(ailing) <= set(spent):
                 yield Move(Cure.REMOVE, name)

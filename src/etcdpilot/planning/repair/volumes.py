@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
@@ -12,7 +13,7 @@ from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.learners import learner_support_refusals
 from etcdpilot.planning.commands.corrections import WAS_READ
 from etcdpilot.planning.converge.members import departure_of
-from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
+from etcdpilot.planning.converge.rejoin import Joiner, can_add_voter, rejoin_steps
 
 
 @dataclass(frozen=True)
@@ -70,4 +71,21 @@ def volume_plan(
     changes: list[Step] = [each.removal for each in departures]
     changes.append(AddLearner(joiner.name, joiner.peer_urls))
     steps = rejoin_steps(inputs.observed.membership, departures, joiner if joins else None)
-    return plan_of(inputs, steps, learner_support_refusals(inputs, changes), without=WAS_READ)
+    refusals = list(learner_support_refusals(inputs, changes))
+    if joins and not joiner.can_learn:
+        refusals += needed_voter_refusals(inputs, joiner.name)
+    return plan_of(inputs, steps, refusals, without=WAS_READ)
+
+
+def needed_voter_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
+    """Refuse to add this member as a voter if the quorum would depend on its first start."""
+    members = inputs.observed.membership
+    others = members.names - {name}
+    working = sum(members.state_of(other) is MemberState.VOTING for other in others)
+    if not can_add_voter(len(others), working):
+        yield Refusal(
+            f"{name} cannot rejoin now: the cluster would lose quorum.",
+            f"It must join as a voter, and only {working} of {len(others) + 1} would then work.",
+            USE_REPAIR,
+            "I2",
+        )

@@ -30,6 +30,7 @@ from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed.own_machine import client_pair
 from etcdpilot.observing.pods import pod_access
+from etcdpilot.observing.pods.old_charts import has_upgrade_hook
 from etcdpilot.observing.pods.pod_access import PodLogin
 from etcdpilot.observing.pods.pod_groups import PodGroup, find_group, workload_of
 from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
@@ -184,6 +185,7 @@ def installed_member(
         volumes=volumes,
         obstacle=obstacle_to_repair(group.stateful_set, pod) or deleted,
         has_claims=bool(volumes),
+        is_since_11=has_upgrade_hook(group.stateful_set or {}, pod),
     )
     of_etcdctl = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
     return InstalledMember(

@@ -20,13 +20,14 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import ManualTask, Means, NextStep, Repair
+from etcdpilot.model.next_step import NO_SAFE_REJOIN, ManualTask, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.pods.pod_groups import workload_of
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
@@ -38,7 +39,7 @@ from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, Repai
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cluster_symptoms
-from etcdpilot.workflows.repair.volume_members import VolumeMembers
+from etcdpilot.workflows.repair.volume_members import VolumeMembers, rebuild_for_rejoin
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
 
@@ -89,6 +90,25 @@ class ChartMembers(VolumeMembers):
         return self.volumes is None and (
             is_under_repair(self.diagnosis.evidence) or self.can_read() or self.goes_back
         )
+
+    @property
+    def manager(self) -> InPods:
+        """Return what is known of the chart and its scripts."""
+        manager = self.diagnosis.evidence.manager
+        return manager if isinstance(manager, InPods) else InPods()
+
+    def repair_before_reading(self, cause: Finding) -> Repair:
+        """Return the repair that `doctor` and a dry run name, which read no volume."""
+        picture = replace(self.picture, can_learn=self.manager.can_learn)
+        has_suspect = any(pod.needs_reading for pod in advisers_of(self.diagnosis.evidence))
+        if (
+            has_suspect
+            and picture.bars_rejoin
+            and self.manager.has_claims
+            and not picture.histories
+        ):
+            return rebuild_for_rejoin(cause)
+        return Repair.through(Means.DATA, cause, "Compare the volumes, and repair them")
 
     def note_rollout(self, found: FoundPods) -> None:
         """Count a rollout of the StatefulSet as a fault, so that the repair waits for its end.
@@ -147,7 +167,8 @@ class ChartMembers(VolumeMembers):
         outdated = tuple(
             adviser.name for adviser in advisers if adviser.works and adviser.pod.name in waiting
         )
-        self.about_to_stop = outdated[-1:]
+        leaving = (adviser.name for adviser in advisers if adviser.should_rejoin)
+        self.about_to_stop = (*outdated[-1:], *leaving)
         run.user.tell("reading the volumes of the members that do not work", "… ")
         with self.lock():
             async with volumes.helping():
@@ -166,35 +187,39 @@ class ChartMembers(VolumeMembers):
                 }
                 if self.unusable and self.picture.has_quorum:
                     await self.compare(volumes, self.unusable)
-                elif self.unusable:
-                    self.unusable = [*self.unusable, *await self.find_removed(volumes)]
+                elif may_rebuild:
+                    self.unusable = [*self.unusable, *await self.find_voteless(volumes)]
         members = [self.symptoms_of(adviser) for adviser in advisers]
         for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
             name = f"member {number + 1}"
             members.append(MemberSymptoms(name, Seat.VOTER, is_spoiled=True, blocks_rejoin=True))
         self.symptoms = replace(
             cluster_symptoms(self.diagnosis, members),
-            traits=PlatformTraits(starts_itself=True),
+            traits=PlatformTraits(starts_itself=True, can_learn=self.manager.can_learn),
             mistaken=self.symptoms.mistaken,
             has_errors=bool(self.faults),
         )
 
-    async def find_removed(self, volumes: ChartRepair) -> list[str]:
-        """Name the failing members with sound data that the cluster has removed.
+    async def find_voteless(self, volumes: ChartRepair) -> list[str]:
+        """Name the members with sound data that were removed, or that raft keeps as learners.
 
         They must not count for a quorum. Their logs say so only now and then, and without a quorum
-        no login succeeds. So this reads the other volumes: each database lists the removed IDs.
+        no login succeeds. So this reads the other volumes: each database has those IDs.
         """
-        sound = {name: data for name, data in self.reports.items() if name not in self.unusable}
-        if not (sound and volumes.has_claims):
+        sound = [name for name in self.rebuild.members if name not in self.unusable]
+        if len(sound) < 2 or not volumes.has_claims:
             return []
-        unread = [name for name in self.rebuild.members if name not in self.reports]
+        unread = [name for name in sound if name not in self.reports]
         reports = {**self.reports, **await volumes.read(unread)}
-        removed: set[tuple[str, str]] = set()
+        voteless: set[tuple[str, str]] = set()
         for data in reports.values():
-            removed.update((data.cluster_id, member_id) for member_id in data.removed_ids)
+            voteless.update((data.cluster_id, member_id) for member_id in data.removed_ids)
+            if data.is_learner_by(reports.values()):
+                voteless.add((data.cluster_id, data.member_id))
         return [
-            name for name, data in sound.items() if (data.cluster_id, data.member_id) in removed
+            name
+            for name in sound
+            if (reports[name].cluster_id, reports[name].member_id) in voteless
         ]
 
     async def compare(self, volumes: ChartRepair, unusable: dict[str, DataReport]) -> None:
@@ -270,15 +295,17 @@ class ChartMembers(VolumeMembers):
         remedy = Remedy(
             f"No damage was found on the volume of {listed(sound)}.",
             back or super().task(fault).remedy,
-            anyway if self.picture.has_quorum else None,
+            anyway if self.picture.has_quorum and not self.picture.bars_rejoin else None,
         )
         return ManualTask(fault, remedy)
 
     def hindrances(self) -> Iterator[str]:
-        """Yield why no pod could rejoin: a volume was not checked, or others are down."""
+        """Yield why no pod could rejoin: a volume was not checked, or too few others work."""
         for name, data in self.reports.items():
             if data.unchecked:
                 yield f"The volume of {name} was not checked: {data.unchecked}."
+        if self.unusable and self.picture.bars_rejoin:
+            yield NO_SAFE_REJOIN
         others = self.picture.names(
             lambda member: not member.works and member.name not in self.unusable
         )
@@ -293,9 +320,13 @@ class ChartMembers(VolumeMembers):
     def rejoin_of(self, name: str, client: CoreClient) -> ChartRejoin:
         """Return the object that carries out this pod's rejoin, on its claim or its emptyDir."""
         assert self.volumes is not None
-        chart, is_since_11 = self.volumes.chart, self.volumes.is_since_11
+        chart, is_since_11 = self.volumes.chart, self.manager.is_since_11
         kind = ChartRejoin if self.volumes.has_claims else EmptyDirRejoin
-        return kind(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
+        # If a learner passed the readiness probe, a rollout would delete a voter's emptyDir.
+        prefers_voter = not (self.volumes.has_claims or self.picture.has_single_voter)
+        can_learn = self.manager.can_learn and not prefers_voter
+        member = self.rebuild.members[name]
+        return kind(member, client, chart, can_learn=can_learn, is_since_11=is_since_11)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Make a repair, or wait for the rollout.

@@ -91,10 +91,12 @@ class ContainerMembers(VolumeMembers):
             replace(member, is_blocked=self.is_blocked(member.name))
             for member in self.symptoms.members
         )
+        # Bitnami's older images run `member update`, which makes a `HiddenLearner`.
+        can_learn = not any(member.bitnami_volume for member in rebuild.members.values())
         self.symptoms = replace(
             self.symptoms,
             members=tuple(members),
-            traits=PlatformTraits(reads_all_volumes=True),
+            traits=PlatformTraits(reads_all_volumes=True, can_learn=can_learn),
             is_rebuilding=bool(await rebuild.unfinished()),
         )
 
@@ -169,4 +171,5 @@ class ContainerMembers(VolumeMembers):
         member = self.by_name[name].installed
         assert member is not None
         supervisor = EngineSupervisor({member.name: member})
-        return ContainerRejoin(self.rebuild.members[member.name], client, supervisor)
+        data = self.rebuild.members[member.name]
+        return ContainerRejoin(data, client, supervisor, can_learn=self.picture.can_learn)

@@ -56,7 +56,7 @@ async def foreign_next_step(
     if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
         if chart.needs_reading:
             cause = GOING_BACK if goes_back else next(iter(chart.faults), INTERRUPTED)
-            return chart, Repair.through(Means.DATA, cause, "Compare the volumes, and repair them")
+            return chart, chart.repair_before_reading(cause)
         platform = chart
     elif rebuild := rebuild_of(cluster.config.installed):
         platform = ContainerMembers(cluster, diagnosis, attempts)
@@ -119,7 +119,7 @@ def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextSt
         evidence, is_full = platform.diagnosis.evidence, step.cause.rule in FULL
         is_measured = evidence.space is not None and evidence.space.choice is None
         quota = way_to_larger_quota(evidence) if is_full and not is_measured else None
-        advice = chart_advice(evidence, is_full=is_full)
+        advice = chart_advice(evidence, is_full=is_full, bars_rejoin=platform.picture.bars_rejoin)
         works = platform.picture.has_quorum and all(
             member.works for member in platform.picture.members
         )

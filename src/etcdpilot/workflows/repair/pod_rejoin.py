@@ -38,10 +38,6 @@ class ChartRejoin(VolumeRejoin):
         if not self.is_since_11:
             await self.supervisor.renew(self.member.place.host)
 
-    def can_learn(self) -> bool:
-        """Tell whether it may join as a learner: always, except in Bitnami's charts before 11."""
-        return super().can_learn() or self.is_since_11
-
     async def start(self) -> None:
         """Free the volume of its temporary pod, so that the member starts.
 
@@ -95,10 +91,3 @@ class EmptyDirRejoin(ChartRejoin):
                     return
             await asyncio.sleep(1)
         raise self.failure("joined")
-
-    def can_learn(self) -> bool:
-        """Return False: the member joins as a voter.
-
-        If a learner passed the readiness probe, a rollout would delete a voter beside it.
-        """
-        return False

@@ -2,7 +2,7 @@
 
 from etcdpilot.diagnosing.pod_faults import HAS_VOLUME, advisers_of
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Means, Repair
+from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -35,6 +35,7 @@ async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> boo
     picture = chart.picture.giving_up([name] if is_kept else [])
     if name not in chart.unusable or move not in moves(picture):
         why = "That needs all other members up, no alarm, and no doubt about its data."
+        why = NO_SAFE_REJOIN if picture.bars_rejoin else why
         raise Refused(f"{name} cannot rejoin now.", why=why, remedy=USE_REPAIR, code="REF-009")
     repair = Repair(cause_of(diagnosis, move), USE_REPAIR, REPAIR, move=move, means=Means.DATA)
     await chart.carry_out(repair, run)

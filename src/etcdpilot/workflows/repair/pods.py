@@ -22,7 +22,6 @@ from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import helm_values
 from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, with_samples
-from etcdpilot.observing.pods.old_charts import has_upgrade_hook
 from etcdpilot.observing.pods.pod_groups import etcd_container, find_group
 from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_point
@@ -59,7 +58,6 @@ class ChartRepair:
             volume = mount_point(pod) if pod.is_bitnami else ""
             self.members[member.name] = MemberData(run, place, volume)
         self.rebuild = Rebuild(self.members, self.chart, trusts_options=True, is_one_unit=True)
-        self.is_since_11 = has_upgrade_hook(found.group.stateful_set, found.pods[0])
 
     def keep_helpers_for(self, run: RepairRun) -> None:
         """Share the temporary pods among all rounds of a repair, and remove them at its end."""

@@ -18,7 +18,16 @@ from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.losses import LossReport
-from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
+from etcdpilot.model.next_step import (
+    ACCEPT_LOSS,
+    NO_SAFE_REJOIN,
+    REBUILD,
+    STOPS_CLUSTER,
+    Option,
+    Question,
+    Repair,
+    Topic,
+)
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import as_shown
@@ -282,7 +291,9 @@ class RebuildChange:
                 f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
                 "lost, and they must be stopped, and rejoin. If they can be started again, do that instead."
             )
-        if len(survivors.members) > 1:
+        if self.repair.stops_quorum:
+            needs[REBUILD] = f"{NO_SAFE_REJOIN} {STOPS_CLUSTER}"
+        elif len(survivors.members) > 1:
             needs[REBUILD] = "This makes a new cluster."
             if not self.insists_on_backup:
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
@@ -336,6 +347,7 @@ class RebuildChange:
         if not self.has_stopped:
             # Members that answer may have a quorum only if they are apart, or if all is well.
             may_serve = bool(decision.rivals or decision.given_up) or self.insists_on_backup
+            may_serve |= self.repair.stops_quorum
             for name in survey.copies.keys() & self.answering:
                 survey.add(replace(survey.copies[name], accepts_writes=may_serve))
         await survey.add_kept(None)
@@ -449,8 +461,8 @@ class RebuildChange:
                 self.run.user.tell(Remedy(line))
         given = [*self.run.options, *self.repair.options]
         is_answer = self.repair.options or self.repair.consent.keeps
-        if is_answer and not self.repair.consent.is_presumed:  # that answer was about a rebuild
-            given.append(REBUILD)
+        if is_answer and not (self.repair.consent.is_presumed or self.repair.stops_quorum):
+            given.append(REBUILD)  # that answer was about a rebuild
         missing = tuple(each for each in unasked if each not in given)
         if missing and not self.run.dry_run:
             answer = Repair(self.repair.cause, Remedy("Rebuild it:"), options=missing)

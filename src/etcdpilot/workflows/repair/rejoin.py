@@ -46,6 +46,7 @@ class VolumeRejoin:
     working: int = 0
     old_data: list[str] = field(default_factory=list)  # a place for each attempt
     is_given_up: bool = False  # a person has chosen other data, so it rejoins even if it votes
+    can_learn: bool = True  # otherwise it votes at once
     keeps_volume = True
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
@@ -60,7 +61,7 @@ class VolumeRejoin:
         self.working = inputs.observed.membership.quorum.answering - votes
         if votes and (self.old_data or not self.is_given_up):  # it has recovered
             return plan_of(inputs)
-        joiner = VolumeJoiner(name, urls, self.can_learn(), self.keeps_volume)
+        joiner = VolumeJoiner(name, urls, self.can_learn, self.keeps_volume)
         return volume_plan(inputs, joiner, has_old_id=not self.old_data, joins=cure is Cure.REJOIN)
 
     async def take(self, step: ChangeVolumes) -> None:
@@ -114,13 +115,13 @@ class VolumeRejoin:
     async def add(self, step: ChangeVolumes) -> MemberAdded:
         """Add the member to the member list, after removing any entry with its peer URLs.
 
-        It is added as a learner, unless the plan says voter and the quorum would hold if it never
-        starts. A script may have enlarged the list since the plan was made.
+        Raise StalePlanError if a script has enlarged the list, so that a new voter is not spare.
         """
         await self.remove()
         listed = len((await self.client.cluster.list()).members)
-        votes = step.as_voter and can_add_voter(listed, self.working)
-        return await self.client.cluster.add(self.member.place.peer_urls, learner=not votes)
+        if step.as_voter and not can_add_voter(listed, self.working):
+            raise StalePlanError("A start script has added another member.")
+        return await self.client.cluster.add(self.member.place.peer_urls, learner=not step.as_voter)
 
     async def wait_until_voter(self, added: MemberEntry) -> bool:
         """Wait until the added member has started, votes and is ready.
@@ -159,14 +160,6 @@ class VolumeRejoin:
         """Stop the member, and set its data aside."""
         await self.supervisor.stop(self.member.place.name)
         await self.set_aside()
-
-    def can_learn(self) -> bool:
-        """Tell whether the member may join as a learner, which Bitnami's older images must not.
-
-        Before chart 11, their script runs `member update`, after which etcd before 3.5.31 lists a
-        learner as a voter for ever.
-        """
-        return not self.member.bitnami_volume
 
     async def start(self) -> None:
         """Start the member through its supervisor."""

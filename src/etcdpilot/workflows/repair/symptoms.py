@@ -113,9 +113,13 @@ def member_symptoms(
         name in each.where.split() and each.rule not in WITHOUT_CAUSE for each in faults
     )
     copies = (copy for copy in diagnosis.evidence.copies if copy.name == name)
+    seat = member.seat
+    if seat is Seat.VOTER and failed and failed.data.learner_ids and not diagnosis.quorum.holds:
+        examined = (each.data for each in failed_members(diagnosis.evidence))
+        seat = Seat.LEARNER if failed.data.is_learner_by(examined) else seat
     return MemberSymptoms(
         name,
-        member.seat,
+        seat,
         member.standing,
         works=bool(member.standing.works) and member.seat is not Seat.OUT,
         is_unmounted=bool(failed and failed.examination.unmounted),

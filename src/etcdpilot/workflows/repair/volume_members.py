@@ -8,9 +8,11 @@ from functools import partial
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import Means, NextStep, Repair
+from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, STOPS_CLUSTER, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
@@ -64,6 +66,9 @@ class VolumeMembers(ForeignMembers, ABC):
         match move.cure:
             case Cure.FINISH_REBUILD:
                 yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
+            case Cure.REBUILD if picture.bars_rejoin and not self.has_rival(picture):
+                if self.can_rebuild() and not picture.is_rebuilding:
+                    yield from self.ways_to_rebuild_instead(cause, picture)
             case Cure.REBUILD if self.can_rebuild() and not picture.is_rebuilding:
                 yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
             case Cure.REJOIN | Cure.REMOVE if not self.has_rival(picture):
@@ -71,6 +76,13 @@ class VolumeMembers(ForeignMembers, ABC):
                 if member.name not in self.attempts.treated(Cure.REJOIN):
                     repair = Repair.through(Means.DATA, cause, f"Let {member.name} rejoin")
                     yield from self.ways_to_rejoin(repair, member)
+
+    def ways_to_rebuild_instead(self, cause: Finding, picture: Picture) -> Iterator[Repair]:
+        """Yield the rebuild that replaces the rejoins, unless new data would not help a member."""
+        rebuild = rebuild_for_rejoin(cause)
+        spent = (member for member in picture.members if member.is_spent)
+        if all(any(self.ways_to_rejoin(rebuild, member)) for member in spent):
+            yield rebuild
 
     def has_rival(self, picture: Picture) -> bool:
         """Tell whether a member whose data was given up still answers, which rules a rejoin out.
@@ -167,6 +179,12 @@ class VolumeMembers(ForeignMembers, ABC):
                     run.attempts.beside_quorum.append(repair.move)
                 if had_data and rejoin.old_data:
                     run.report.kept.append((rejoin.member.place.name, rejoin.old_data[0]))
+
+
+def rebuild_for_rejoin(cause: Finding) -> Repair:
+    """Return the rebuild of a serving cluster that no member can safely rejoin."""
+    remedy = Remedy(NO_SAFE_REJOIN, f"{STOPS_CLUSTER} To rebuild it:", REPAIR.plus("--rebuild"))
+    return Repair(cause, remedy, REPAIR, means=Means.DATA, stops_quorum=True)
 
 
 async def take_and_note(

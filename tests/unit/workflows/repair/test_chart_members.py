@@ -13,9 +13,11 @@ from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.repair.classifier import classify_member
 from etcdpilot.planning.repair.symptoms import PlatformTraits
+from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.chart_pods import ChartMembers, is_unusable
 from etcdpilot.workflows.repair.interface import Attempts
@@ -213,12 +215,14 @@ def test_no_rollout_resumes_that_would_empty_most_pods(
     "survivor, unusable",
     {
         "it has removed m2": ({"removed_ids": ("2",)}, ["m3", "m2"]),
+        "raft keeps m2 as a learner": ({"learner_ids": ("2",)}, ["m3", "m2"]),
         "it has removed an earlier member": ({"removed_ids": ("7",)}, ["m3"]),
         "it is of another cluster": ({"removed_ids": ("2",), "cluster_id": "c2"}, ["m3"]),
     },
 )
 async def test_the_volume_of_a_survivor_shows_who_was_removed(monkeypatch, survivor, unusable):
-    reports = {"m1": replace(SOUND, member_id="1", **survivor), "m2": SOUND, "m3": BLANK}
+    second = replace(SOUND, learner_ids=("2",))  # which may be from before its promotion
+    reports = {"m1": replace(SOUND, member_id="1", **survivor), "m2": second, "m3": BLANK}
     read = AsyncMock(side_effect=lambda names, **_: {name: reports[name] for name in names})
     volumes = Mock(helping=nullcontext, read=read)
     volumes.rebuild.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
@@ -229,3 +233,30 @@ async def test_the_volume_of_a_survivor_shows_who_was_removed(monkeypatch, survi
     await chart.complete_symptoms(Mock(group=Mock(repair_note="", stateful_set={})), unattended())
     assert list(chart.unusable) == unusable
     assert chart.picture.can_have_quorum is ("m2" not in unusable)
+
+
+@cases(
+    "second, third, chart, cure",
+    {
+        "one voter": ("FAILS UNUSABLE OUT", "FAILS UNUSABLE OUT", {}, Cure.REBUILD),
+        "and a learner": ("FAILS UNUSABLE OUT", "WORKS SOUND LEARNER", {}, Cure.REBUILD),
+        "two voters": ("FAILS UNUSABLE OUT", "WORKS SOUND", {}, Cure.REJOIN),
+        "chart 11": ("FAILS UNUSABLE OUT", "STUCK UNKNOWN OUT", {"is_since_11": True}, Cure.REJOIN),
+    },
+)
+def test_a_rebuild_replaces_a_rejoin_that_would_race_with_the_script(second, third, chart, cure):
+    can_learn = InPods(joins_itself=True, **chart).can_learn
+    cluster = replace(picture(m2=second, m3=third), has_quorum=True, can_learn=can_learn)
+    offered = [move for move in moves(cluster) if move.cure in (Cure.REJOIN, Cure.REBUILD)]
+    assert {move.cure for move in offered} == {cure}
+    (repair,) = chart_with(failing(CRASHED), unusable=["m2", "m3"]).candidates_for(
+        offered[0], cluster
+    )
+    assert repair.stops_quorum is (cure is Cure.REBUILD)
+
+
+def test_a_single_voter_is_not_stopped_if_most_pods_could_not_start():
+    cluster = picture(m2="FAILS UNUSABLE OUT", m3="STUCK UNKNOWN OUT")
+    members = (*cluster.members, pictured("m4", "STUCK UNKNOWN OUT"))
+    cluster = replace(cluster, members=members, has_quorum=True, can_learn=False)
+    assert [move.cure for move in moves(cluster)] == [Cure.CALL_PERSON]

@@ -334,3 +334,11 @@ def test_a_wal_that_may_be_a_copy_identifies_only_a_single_member(tmp_path, is_a
     stored = (StoredMember(7, "one", (), (), False), StoredMember(8, "other", (), (), False))
     listed = survivors.entry_of(data, stored, is_alone=is_alone)
     assert (listed and listed.name) == name
+
+
+async def test_only_its_own_option_allows_a_rebuild_in_place_of_a_rejoin(change_for):
+    run = unattended(" ".join(set(EVERY_OPTION) - {"--rebuild"}))
+    change = change_for(Disks(members=3), run, options=((LOSS,),), stops_quorum=True)
+    with pytest.raises(Refused):
+        await change.choose()
+    assert asked(run) == ["--rebuild"] and "stops the whole cluster" in change.shown[-1]

@@ -1,0 +1,47 @@
+"""Which listed voters are taken for learners, and for which clusters that is asked at all."""
+
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.diagnosing.matched_members import matched_members
+from etcdpilot.libs.identifiers import cluster_id
+from etcdpilot.model.repair_picture import Seat
+from etcdpilot.observing.members.raft_roles import doubtful_voters, learners_in_outage
+from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.symptoms import member_symptoms
+from tests.unit.doctor_evidence import ENTRIES, SILENT, member, status
+from tests.unit.start_evidence import all_down, seen
+from tests.unit.workflows.repair.broken_clusters import diagnosed
+
+
+@pytest.mark.parametrize(
+    ("version", "founders", "doubtful"),
+    [
+        ("3.5.30", [1], {2, 3}),
+        ("3.6.11", [1], {2, 3}),
+        ("3.5.30", [1, 2, 3], set()),
+        ("3.5.31", [1], set()),
+        ("3.6.12", [1], set()),
+    ],
+)
+def test_only_later_members_of_an_affected_release_are_examined(version, founders, doubtful):
+    header = replace(status(1).header, cluster_id=cluster_id(founders))
+    answer = replace(status(1), header=header, version=version, leader=1)
+    assert doubtful_voters(ENTRIES[:3], [answer]) == doubtful
+
+
+@pytest.mark.parametrize(("index", "learners"), [(9, {2}), (8, set())])
+def test_in_an_outage_its_metrics_count_unless_it_is_behind(index, learners):
+    voter = member(1, read=SILENT, metrics={"raft_index": 9})
+    learner = member(2, read=SILENT, metrics={"raft_index": index, "is_learner": True})
+    assert learners_in_outage([voter, learner]) == learners
+
+
+@pytest.mark.parametrize(("by_peer", "seat"), [(("2",), Seat.LEARNER), ((), Seat.VOTER)])
+def test_a_stopped_member_is_a_learner_if_the_data_of_its_peer_agrees(by_peer, seat):
+    evidence = all_down(
+        seen(1, data={"learner_ids": by_peer}), seen(2, data={"learner_ids": ("2",)})
+    )
+    second = matched_members(evidence)[1]
+    assert member_symptoms(second, diagnosed(evidence), Attempts()).seat is seat
