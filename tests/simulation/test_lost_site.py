@@ -13,7 +13,7 @@ from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.world.machine import Machine
-from lab.support.extent import only_long
+from lab.support.extent import kill_points, only_long
 
 KINDS = ("StatefulSet", "Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service", "Lease")
 
@@ -94,7 +94,7 @@ def test_the_same_command_finishes_after_a_kill_at_any_moment(begin, place):
     ca = protect(user, is_shared=place == "shared")
     store = user.site.home / "backups"
     before = set(store.glob("*/*"))
-    for moment in range(1, 600, 9 if place == "shared" else 1):
+    for moment in kill_points(range(1, 600, 9 if place == "shared" else 1), every=4):
         lose_site(user)
         for path in set(store.glob("*/*")) - before:
             path.unlink()

@@ -18,7 +18,8 @@ from tests.support.states import writing
 FILE = """\
 name: prod
 etcd: {version: 3.5.33, source: {directory: /opt/etcd}}
-members: [{name: etcd-0, host: 192.0.2.10}, {name: etcd-1, host: 192.0.2.11}]
+ssh: {port: 1}
+members: [{name: etcd-0, host: 127.0.0.10}, {name: etcd-1, host: 127.0.0.11}]
 """
 
 

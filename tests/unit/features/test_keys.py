@@ -97,7 +97,8 @@ def test_another_cluster_is_not_read_from_the_recording_of_the_file_here(
     option, tmp_path, monkeypatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, ["init", "192.0.2.1"]).stdout)
+    init = ["init", "192.0.2.1", "--etcd-version", "3.6.16"]  # without one, it would download etcd
+    (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, init).stdout)
     ended = CliRunner().invoke(main, ["kv", "get", "/key", "--at", "10m", *option])
     assert "found through the cluster file" in str(ended.exception)
 

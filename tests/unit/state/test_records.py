@@ -17,7 +17,7 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state import records
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import exported_records, files_of, import_state, payload_of
-from etcdpilot.state.generations import HAD_HERE
+from etcdpilot.state.generations import HAD_HERE, KEPT_FILE
 from etcdpilot.state.journal import Journal, entries
 from etcdpilot.state.lock import locked
 from etcdpilot.state.paused import note_paused, paused_programs
@@ -38,7 +38,7 @@ RELEASED = [
     path
     for folder in ("released/*/built/state", "unit/stored", "unit/stored/unfinished")
     for path in sorted(TESTS.glob(f"{folder}/*.json"))
-    if "plan" not in path.name and path.name != HAD_HERE  # these are no records
+    if "plan" not in path.name and path.name not in (HAD_HERE, KEPT_FILE)  # no records
 ]
 
 
