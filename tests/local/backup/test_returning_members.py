@@ -141,7 +141,6 @@ def test_an_answer_covers_later_reads_but_no_later_user(
     require_healthy(cluster)
 
 
-@only_long
 def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -> None:
     """Their log may have a later term than that of this cluster. Only the user can choose it."""
     with while_the_majority_is_away(up(cluster, NEWEST)):
