@@ -26,11 +26,11 @@ from lab.support.paths import cache_folder
 PROGRAMS = cache_folder() / "tools" / "prometheus" / "usr" / "bin"
 DURATION = re.compile(r"\b(\d+)([smhd])\b")
 SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-# No option sets how often the exporter checks hosts and certificates.
+# No option sets how often the exporter checks certificates.
 HURRIED_PROGRAM = """
 from etcdpilot.cli.main import run
-from etcdpilot.features.monitor import collector
-collector.HOSTS_EVERY /= {faster}
+from etcdpilot.workflows.doctor import diagnose
+diagnose.CERTIFICATES_EVERY /= {faster}
 run()
 """
 needs_prometheus = pytest.mark.skipif(
