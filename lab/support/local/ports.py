@@ -21,6 +21,7 @@ BEGIN, END = (
     2500,
     12000,
 )
+LOWEST = 1100
 
 
 @cache
@@ -29,6 +30,13 @@ def first_port() -> int:
     `port_range_environment`."""
     place, processes = _place()
     return BEGIN + (END - BEGIN) // processes * place if processes > 1 else FIRST_PORT
+
+
+def first_port_in_process() -> int:
+    """The first port of a `LocalCluster` in this process. It lies below the default ports, which
+    commands with another TMPDIR take without a look at our reservations."""
+    place, processes = _place()
+    return LOWEST + (FIRST_PORT - LOWEST) // processes * place
 
 
 @cache
