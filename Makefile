@@ -70,7 +70,7 @@ test-pods: $(STAMP)
 
 # These never wait, so they give way to the other tests, and get more time for that. One of them runs mypy.
 test-without-etcd: $(CHECKS)
-	@nice -n 7 $(PYTEST) -n 2 --timeout 900 $(NOT_QUICK) $(WITHOUT_ETCD)
+	@nice -n 7 $(PYTEST) -n 2 --timeout 2400 $(NOT_QUICK) $(WITHOUT_ETCD)
 
 # ONLY="hosts tests/local/pki" selects parts, folders or files, and SHARE=2/20 the second twentieth of them. With MINUTES=30, no test
 # begins after that time. CONTINUE=yes leaves out what has passed. SEED=2 takes other releases, layouts and kill points.

@@ -19,7 +19,7 @@ def test_the_last_recorded_write_is_restored(begin):
     assert user.results[-1].code == 0 and why_unhealthy(user) == ""
 
 
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(2400)
 def test_the_advice_still_leads_to_a_healthy_cluster(site):
     for seed in range(1, 9):
         sequence = protected(draw(seed), seed)

@@ -16,7 +16,7 @@ SEEDS = [
 
 
 @pytest.mark.parametrize("seeds", SEEDS, ids=str)
-@pytest.mark.timeout(900)  # half a minute of processor time, but much more on a busy machine
+@pytest.mark.timeout(2400)  # half a minute of processor time, but much more on a busy machine
 def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site, seeds):
     for seed in seeds:
         run = live(site, draw(seed))

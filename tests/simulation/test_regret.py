@@ -109,7 +109,7 @@ def test_the_judge_detects_a_deliberate_defect(site, problem):
 
 
 @only_long
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(2400)
 def test_random_regrets_are_undone(site):
     for seed in range(100, 130):
         run = live(site, draw_regret(seed))

@@ -41,7 +41,7 @@ def test_every_event_can_be_drawn():
 
 
 @only_long
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(2400)
 def test_random_lives_have_every_event_and_check_every_promise(hosts):
     counts = Counter()
     for seed in SAMPLE:

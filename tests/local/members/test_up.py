@@ -105,7 +105,6 @@ def test_up_again_changes_nothing_and_says_so(untouched):
     assert (folder.members(), modified(state(folder))) == before
 
 
-@pytest.mark.quick
 def test_status_says_why_a_killed_member_is_down_and_up_starts_it_again(folder: Folder, etcd: Etcd):
     up(folder, etcd)
     folder.run("ctl", "--", "put", "kept", "value")
@@ -140,7 +139,6 @@ def test_up_brings_the_data_back_after_all_members_were_killed(folder: Folder, e
     assert folder.run("ctl", "--", "get", "kept").out == "kept\nvalue\n"
 
 
-@pytest.mark.quick
 def test_down_leaves_no_process_and_up_brings_the_same_cluster_back(folder: Folder, etcd: Etcd):
     first = up(folder, etcd)
     folder.run("ctl", "--", "put", "kept", "value")

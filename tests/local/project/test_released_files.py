@@ -19,7 +19,6 @@ from tests.released.copies import PORTS, copy_record, moved
 from tests.released.facts import breaks, read_facts
 from tests.released.program import (
     ETCD,
-    FIRST,
     HERE,
     LATEST,
     NO_ETCD,
@@ -105,9 +104,7 @@ def test_the_note_and_the_mark_of_a_release_each_spare_its_backup(folder, releas
     assert reasons[f"dev/{mark.stem}"] == [HAS_DELETED_KEYS]
 
 
-@pytest.mark.parametrize(
-    "release", [pytest.param(FIRST, marks=pytest.mark.quick), *oldest_and_newest(RELEASES[1:])]
-)
+@pytest.mark.parametrize("release", oldest_and_newest(RELEASES))
 def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
     session = session_in(folder, free_ports())
     copy_record(HERE / release / "built", folder.path, session.ports)

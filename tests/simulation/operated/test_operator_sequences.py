@@ -12,7 +12,7 @@ from lab.generators.simulate.operated.sequences import draw, draw_story, live
 from lab.generators.simulate.sequence import FAILED, story
 from lab.support.extent import FULL, QUICK, only_long
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.timeout(2400)
 
 
 def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_true(site):

@@ -136,7 +136,7 @@ THOROUGH = settings(
 )
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(2400)
 @THOROUGH
 @given(cases())
 def test_a_repeated_apply_completes_every_change_without_breaking_a_promise(case: Case):

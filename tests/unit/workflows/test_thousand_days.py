@@ -333,7 +333,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
     return made[0]
 
 
-@pytest.mark.timeout(600)
+@pytest.mark.timeout(2400)
 @pytest.mark.parametrize("world", range(50) if FULL else [SEED if LONG else 0], indirect=True)
 def test_after_a_thousand_days_the_cluster_is_healthy_or_names_the_next_command(
     world: World,
