@@ -36,6 +36,13 @@ def etcdctl(cluster: RawCluster, *words: str) -> subprocess.Popen[str]:
     )
 
 
+async def wait_for_a_second_claim(client: Client, name: str) -> None:
+    async def has_two_claims() -> bool:
+        return (await client.range(f"{name}/", prefix=True, count_only=True)).count == 2
+
+    await eventually(has_two_claims)
+
+
 async def test_a_lock_has_one_holder_at_a_time_in_the_order_of_requests(client: Client) -> None:
     holders: list[int] = []
     most, requests = 0, list[int]()
@@ -70,11 +77,7 @@ async def test_locks_of_etcdctl_and_of_the_client_exclude_each_other(
 ) -> None:
     async with client.lock("shared") as held:
         other = etcdctl(cluster, "lock", "shared", "sleep", "0.5")
-
-        async def waits() -> bool:
-            return (await client.range("shared/", prefix=True, count_only=True)).count == 2
-
-        await eventually(waits)
+        await wait_for_a_second_claim(client, "shared")
         assert (await client.leader("shared")) == await client.get(held.key)
     async with client.lock("shared"):
         assert await asyncio.to_thread(other.wait) == 0
@@ -94,7 +97,7 @@ async def test_elections_of_etcdctl_and_of_the_client_exclude_each_other(
         listening.kill()
         listening.wait()
         other = etcdctl(cluster, "elect", "boss", "they")
-        await asyncio.sleep(0.3)
+        await wait_for_a_second_claim(client, "boss")
         assert value(await client.leader("boss")) == b"we"
     assert value(await anext(leaders)) == b"they"
     other.terminate()
