@@ -18,7 +18,7 @@ def until(condition: Callable[[], Any], within: float = 30, *, what: str = "the 
         now = time.monotonic()
         assert now < deadline, f"{what} did not become true within {within:g} s"
         # A condition that starts programs would take the processors from what it waits for.
-        time.sleep(min(max(0.02, now - asked_at), 2))
+        time.sleep(min(max(0.02, 3 * (now - asked_at)), 2))
 
 
 async def async_until(condition: Callable[[], object], within: float = 30) -> None:

@@ -46,11 +46,10 @@ class Namespace:
 
     def get(self, kind: str, name: str) -> Any:
         """The object, or None if there is none."""
-        found = self.kubectl("get", kind, name, "-o", "json", "--ignore-not-found")
-        return json.loads(found) if found else None
+        return self.playground.api.get(self.name, kind, name)
 
     def list(self, kind: str, selector: str = "") -> Any:
-        return json.loads(self.kubectl("get", kind, "-l", selector, "-o", "json"))["items"]
+        return self.playground.api.list(self.name, kind, selector)
 
     def shell(self, line: str, *, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Run a command on the laptop as it was printed."""

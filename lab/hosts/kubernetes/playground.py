@@ -13,12 +13,14 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
 
 from lab.hosts import ledger
 from lab.hosts.etcd_binaries import etcd_folder, kubernetes_folder
 from lab.hosts.host import Host
 from lab.hosts.kubernetes import pod_images
+from lab.hosts.kubernetes.api_reader import ApiReader
 from lab.hosts.kubernetes.cluster import API, PATIENCE, Kubeadm
 from lab.hosts.kubernetes.namespaces import Namespace
 from lab.hosts.kubernetes.node_image import node_folder, why_no_nodes
@@ -97,6 +99,10 @@ class Playground:
     def nodes(self) -> tuple[Host, ...]:
         """The first one has the control plane. All run ordinary pods."""
         return self.lab.hosts
+
+    @cached_property
+    def api(self) -> ApiReader:
+        return ApiReader(self.lab, self.kubeconfig)
 
     def equip(self) -> None:
         """Add the laptop's kubeconfig, the volumes and the images of etcd."""

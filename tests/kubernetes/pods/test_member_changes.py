@@ -51,7 +51,8 @@ def test_the_number_of_members_scales_up_and_down_and_no_volume_is_used_again(
         cluster.kill_at("before:4", *shrink)
         cluster.run(*shrink)
         assert (cluster.ids(), budget(cluster)) == (ids, 2)
-        assert len(cluster.namespace.list("statefulsets,configmaps,secrets", MEMBERS)) == 9
+        for kind in ("statefulsets", "configmaps", "secrets"):
+            assert len(cluster.namespace.list(kind, MEMBERS)) == 3
         cluster.run("member", "add", "etcd-3", "--yes")
         assert cluster.claim_of("etcd-3") != old
         cluster.run("member", "remove", "etcd-3", "--yes")

@@ -88,7 +88,7 @@ def check_health(release: ChartRelease) -> None:
     (budget,) = (each for each in doctor(release) if each["rule"] == "POD-008")
     for line in lines_of(budget):
         release.namespace.shell(line)
-    assert release.namespace.get("poddisruptionbudget", "etcd")["spec"]["minAvailable"] == 2
+    assert release.namespace.get("pdb", "etcd")["spec"]["minAvailable"] == 2
     findings = doctor(release)
     assert [each["rule"] for each in findings if each["rule"].startswith("POD-")] == ["POD-010"]
     assert [each for each in findings if each["severity"] != "warning"] == []
