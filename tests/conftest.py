@@ -38,6 +38,10 @@ if not FULL:
 os.environ["ETCDPILOT_ETCD"] = usual_etcd()
 forking.allow()
 gc.set_threshold(20_000)
+# Each of these saves etcd a third of its processor time for a write. A test host loses no write
+# at a power cut, with or without fsync.
+os.environ.setdefault("GOMAXPROCS", "1")
+os.environ.setdefault("ETCDPILOT_LAB_SYNC", "no")
 
 # No test uses the cloud accounts of whoever runs it, or asks a real metadata service for a role.
 for name in [each for each in os.environ if each.startswith(("AWS_", "AZURE_", "GOOGLE_"))]:

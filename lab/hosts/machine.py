@@ -30,6 +30,9 @@ from lab.support.programs import LabError, run, succeeds
 # Here, etcdpilot stores the programs of etcd on a host, with a directory for each version.
 LIBRARY = "usr/local/libexec/etcdpilot"
 
+# With "no", fsync on a host returns at once. Tests set it, and benchmarks must not.
+SYNC_VARIABLE = "ETCDPILOT_LAB_SYNC"
+
 # A node of Kubernetes has real directories here, because containers need overlay mounts.
 _NODE_DIRECTORIES = ("containerd", "kubelet")
 
@@ -90,7 +93,8 @@ class Machine:
             (self.folder / name).mkdir(exist_ok=True)
         image = self.record.node_image or base_folder(system)
         layers = f"lowerdir={image},upperdir={self.folder}/upper,workdir={self.folder}/work"
-        run(["mount", "-t", "overlay", "overlay", "-o", layers, str(self.mount)])
+        options = f"{layers},volatile" if os.environ.get(SYNC_VARIABLE) == "no" else layers
+        run(["mount", "-t", "overlay", "overlay", "-o", options, str(self.mount)])
 
     def freeze(self, place: Path) -> None:
         """Move all files that differ from the base image to `place`, then call `remove`. The host
