@@ -253,6 +253,7 @@ def test_clients_that_needed_no_certificate_need_none_afterwards(
 
 
 @only_long
+@pytest.mark.rotates("wal")
 @pytest.mark.parametrize("wal", ["/fast/wal", "/var/lib/etcd/wal"] if LONG else ["/fast/wal"])
 def test_a_separate_wal_takes_part_in_every_repair(
     wal: str, three_hosts: Lab, tmp_path: Path

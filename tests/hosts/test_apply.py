@@ -86,6 +86,7 @@ def test_on_a_slow_network_every_command_still_succeeds(site: Site) -> None:
 
 
 @only_long
+@pytest.mark.rotates("count")
 @pytest.mark.parametrize("count", [5, *([7] if LONG else [])])
 def test_larger_clusters(lab: Lab, tmp_path: Path, count: int) -> None:
     lab.clean(count)

@@ -175,6 +175,7 @@ def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(s
 
 
 @only_long
+@pytest.mark.rotates("names")
 @pytest.mark.parametrize("moment", ["docker stop", "mv snap/db", "docker start"])
 @pytest.mark.parametrize("names", [("etcd",), THREE], ids=len)
 def test_a_killed_rebuild_is_finished_and_leaves_no_member_stopped(site, names, moment):
@@ -373,6 +374,7 @@ def test_data_on_no_volume_comes_first_and_survives_the_printed_move(site):
 
 
 @only_long
+@pytest.mark.rotates("engine")
 @pytest.mark.parametrize("engine", ["docker", "podman"])
 @pytest.mark.parametrize("how", ["", "--rm", "-v /d", "--rm -v /d", "--tmpfs /d --user 1001"])
 def test_the_printed_move_saves_the_data_of_a_container_without_compose(site, engine, how):

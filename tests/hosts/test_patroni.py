@@ -53,6 +53,7 @@ def running(lab: Lab, folder: Path, members: Sequence[Host]) -> Site:
 
 @pytest.mark.timeout(900)
 @only_long
+@pytest.mark.rotates("members")
 @pytest.mark.parametrize("members", [1, 3])
 def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(
     members: int, lab: Lab, tmp_path: Path

@@ -16,6 +16,7 @@ from tests.hosts.adopted_clusters import ETCD, OLD, adopted
 
 @only_long
 @pytest.mark.timeout(900)
+@pytest.mark.rotates("origin")
 @pytest.mark.parametrize("origin", ["built", "adopted"])
 @pytest.mark.parametrize("other", ["removed", "waits"])
 def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_file(

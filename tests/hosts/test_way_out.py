@@ -66,6 +66,7 @@ def follow(site: Site, advice: str) -> None:
 
 
 @only_long
+@pytest.mark.rotates("tutorial")
 @pytest.mark.parametrize("tutorial", TUTORIALS if LONG else ["S1"])
 def test_a_tutorial_cluster_reaches_3_6_with_all_its_keys(
     three_hosts: Lab, tmp_path: Path, tutorial: str

@@ -24,6 +24,11 @@ def parameters_of(item: pytest.Item) -> dict[str, object]:
     return item.callspec.params if hasattr(item, "callspec") else {}
 
 
+def rotating_parameters(item: pytest.Item) -> tuple[str, ...]:
+    marker = item.get_closest_marker("rotates")
+    return (*ROTATING_PARAMETERS, *(marker.args if marker else ()))
+
+
 def is_release(value: object) -> bool:
     return isinstance(value, Etcd | Binaries)
 
@@ -36,7 +41,7 @@ def out_of_turn(items: Iterable[pytest.Item], seed: int) -> set[pytest.Item]:
         fixed = {
             name: value
             for name, value in parameters.items()
-            if name not in ROTATING_PARAMETERS and not is_release(value)
+            if name not in rotating_parameters(item) and not is_release(value)
         }
         if len(fixed) < len(parameters) and not item.get_closest_marker("no_rotation"):
             variants[item.path, item.originalname, repr(fixed)].append(item)

@@ -24,15 +24,17 @@ def as_in_the_long_tests(monkeypatch):
 def case(marker=None, **parameters):
     item = Mock(path=Path("test_a.py"), nodeid="test_a.py", originalname="test_it")
     item.callspec.params = parameters
-    item.get_closest_marker = lambda name: name == marker
+    item.get_closest_marker = lambda name: marker.mark if marker and marker.name == name else None
     return item
 
 
 @pytest.mark.parametrize(
-    ("name", "variants", "most"), [("etcd", RELEASES, 1), ("layout", "abcdefghi", 3)]
+    ("name", "variants", "most"),
+    [("etcd", RELEASES, 1), ("layout", "abcdefghi", 3), ("members", (1, 3), 1)],
 )
 def test_each_run_has_each_fault_and_four_runs_have_all_variants(name, variants, most):
-    cases = [case(fault=fault, **{name: each}) for fault, each in product(FAULTS, variants)]
+    marker = pytest.mark.rotates("members")
+    cases = [case(marker, fault=fault, **{name: each}) for fault, each in product(FAULTS, variants)]
     runs = [set(cases) - out_of_turn(cases, seed) for seed in range(5, 9)]
     for run in runs:
         assert {each.callspec.params["fault"] for each in run} == set(FAULTS)
@@ -41,7 +43,7 @@ def test_each_run_has_each_fault_and_four_runs_have_all_variants(name, variants,
 
 
 def test_a_test_about_the_differences_of_releases_gets_all():
-    assert not out_of_turn([case("no_rotation", etcd=each) for each in RELEASES], 1)
+    assert not out_of_turn([case(pytest.mark.no_rotation, etcd=each) for each in RELEASES], 1)
 
 
 def test_make_faults_gets_all_releases_and_kill_points(monkeypatch):
