@@ -14,10 +14,11 @@ from pathlib import Path
 
 import pytest
 
+from lab.support.extent import LONG
 from lab.support.paths import ROOT, TESTS
 from tests.support.processor_time import ProcessorClock
 
-KNOWN = TESTS / "durations.tsv"
+KNOWN = TESTS / ("durations-long.tsv" if LONG else "durations.tsv")
 MEASURED = ROOT / "build" / "durations.tsv"
 PRINTED_FILES = 10
 
