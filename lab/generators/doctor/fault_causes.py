@@ -91,7 +91,7 @@ async def another_program(cluster: RawCluster, client: CoreClient) -> None:
     member.kill()
     server = ("python3", "-m", "http.server", "--bind", "127.0.0.1", str(member.client_port))
     member.process = await asyncio.to_thread(begin_quietly, *server)
-    await member.up()
+    await member.listening()
 
 
 def begin_quietly(*command: str) -> subprocess.Popen[bytes]:
@@ -189,7 +189,6 @@ async def learner_killed(cluster: RawCluster, client: CoreClient) -> None:
     await added(client, new.peer_url, learner=True)
     new.start(cluster.initial_cluster, "existing")
     await new.up()
-    await asyncio.sleep(1)
     new.kill()
 
 
@@ -198,7 +197,6 @@ async def four_voters(cluster: RawCluster, client: CoreClient) -> None:
     await added(client, new.peer_url)
     new.start(cluster.initial_cluster, "existing")
     await new.up()
-    await asyncio.sleep(1)
 
 
 async def moved_without_update(cluster: RawCluster, client: CoreClient) -> None:
@@ -208,7 +206,7 @@ async def moved_without_update(cluster: RawCluster, client: CoreClient) -> None:
     other = cluster.new_member("spare")
     del cluster.members["spare"]
     moved.start(cluster.initial_cluster, "existing", "--listen-peer-urls", other.peer_url)
-    await moved.up()
+    await moved.listening()
     await asyncio.sleep(2)
 
 
@@ -334,7 +332,7 @@ def restarted_with(*flags: str, of: str = "b") -> Break:
 
 async def started_again(cluster: RawCluster, member: RawMember, *flags: str) -> None:
     member.start(cluster.initial_cluster, "existing", *flags)
-    await member.up()
+    await member.listening()
     await asyncio.sleep(0.5)
 
 

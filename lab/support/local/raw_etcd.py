@@ -15,7 +15,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -26,7 +26,8 @@ from lab.support.etcd_versions import Etcd, all_versions, usual_lines
 from lab.support.local.ports import take_port
 
 TIMERS = ("--heartbeat-interval", "50", "--election-timeout", "300")
-UP_SECONDS = 30.0
+UP_SECONDS = 60.0
+SERVING_LINE = b"ready to serve client requests"
 
 
 @dataclass(frozen=True)
@@ -133,6 +134,7 @@ class RawMember:
     extra: tuple[str, ...] = ()
     process: subprocess.Popen[bytes] | None = None
     paused: bool = False
+    log_start: int = 0  # the offset in its log at which the latest start begins
 
     @property
     def scheme(self) -> str:
@@ -147,8 +149,12 @@ class RawMember:
         return f"{self.scheme}://127.0.0.1:{self.peer_port}"
 
     @property
+    def log_file(self) -> Path:
+        return self.folder / f"{self.name}.log"
+
+    @property
     def log(self) -> str:
-        return (self.folder / f"{self.name}.log").read_text(errors="replace")
+        return self.log_file.read_text(errors="replace")
 
     def start(self, initial_cluster: str, state: str = "new", *more: str) -> None:
         """Start the process and return at once. Its output goes to NAME.log."""
@@ -156,7 +162,8 @@ class RawMember:
         environment = {
             key: value for key, value in os.environ.items() if not key.startswith("ETCD")
         }
-        with (self.folder / f"{self.name}.log").open("ab") as log:
+        with self.log_file.open("ab") as log:
+            self.log_start = log.tell()
             self.process = subprocess.Popen(
                 [
                     *kill_with_parent(),
@@ -232,10 +239,20 @@ class RawMember:
         self.paused = False
 
     async def up(self) -> None:
-        """Wait until the client port accepts connections: etcd opens it when it has joined its
-        cluster."""
+        """Wait until the member serves clients: it has a leader, and has published its URLs.
+
+        etcd opens the client port earlier. If an election drops the publication, that is seconds
+        earlier, and meanwhile the member list says that the member has never started.
+        """
+        await self._wait_until(self._serves)
+
+    async def listening(self) -> None:
+        """Wait until the client port accepts connections, for a member that may find no leader."""
+        await self._wait_until(self._accepts)
+
+    async def _wait_until(self, condition: Callable[[], Awaitable[bool]]) -> None:
         deadline = asyncio.get_running_loop().time() + UP_SECONDS
-        while not await self._accepts():
+        while not await condition():
             assert self.process is not None and self.process.poll() is None, (
                 f"{self.name} ended:\n{self.log[-2000:]}"
             )
@@ -243,6 +260,11 @@ class RawMember:
                 f"{self.name} is not up:\n{self.log[-2000:]}"
             )
             await asyncio.sleep(0.02)
+
+    async def _serves(self) -> bool:
+        with self.log_file.open("rb") as log:
+            log.seek(self.log_start)
+            return SERVING_LINE in log.read()
 
     async def _accepts(self) -> bool:
         try:

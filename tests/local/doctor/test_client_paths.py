@@ -60,14 +60,10 @@ def lone(binaries: Binaries, tmp_path: Path, *flags: str, tls: bool = False) -> 
 
 
 async def restart(cluster: RawCluster, *flags: str, name: str = "a") -> None:
-    """Returns when the member has published its client URLs, which it does before it answers."""
     member = cluster.members[name]
     member.kill()
     member.start(cluster.initial_cluster, "existing", *flags)
     await member.up()
-    if cluster.pki is None:
-        with HttpSession(Endpoint.parse(member.client_url), None) as session:
-            await asyncio.wait_for(session.request("GET", "/version"), 30)
 
 
 async def ready(cluster: RawCluster) -> None:

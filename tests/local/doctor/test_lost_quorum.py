@@ -92,7 +92,7 @@ async def test_one_endpoint_shows_a_lost_quorum_with_passwords_and_after_a_resta
             if is_restarted:
                 a.kill()
                 cluster.start("a")
-                await a.up()
+                await a.listening()
             status = await with_states(folder, one, "no leader", "down", "down")
             assert status["members"][0]["version"] == ETCD.version
             found = await findings(folder, *one)
