@@ -36,15 +36,16 @@ test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m "not lab" tests/unit tests/scenarios
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
-.PHONY: test-local test-local-and-hosts test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
+.PHONY: test-with-etcd test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
 
-# Local members and Kubernetes often wait, so they run side by side, and the tests without etcd fill the gaps. Each of these three
-# takes its parts one after the other: with more at once, members miss their heartbeats.
+# The tests without etcd fill the gaps in which the others wait.
 test-all: test lab $(CHECKS)  ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
-	@$(MAKE) --no-print-directory -j 3 test-local-and-hosts test-kubernetes test-without-etcd
+	@$(MAKE) --no-print-directory -j 3 test-with-etcd test-without-etcd
 
-test-local-and-hosts: test-local
+# Kubernetes waits most, so it begins. The other parts keep two processors busy: beside it, they would only miss their deadlines.
+test-with-etcd: test-kubernetes
 	@$(MAKE) --no-print-directory test-hosts
+	@$(MAKE) --no-print-directory test-local
 
 # Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
@@ -56,8 +57,7 @@ test-hosts: $(STAMP)
 	@$(BIN)/python lab/bin/require hosts
 	@$(PYTEST) -n 4 tests/hosts
 
-test-kubernetes: test-pods
-	@$(MAKE) --no-print-directory test-kubeadm
+test-kubernetes: test-pods test-kubeadm
 
 # These share a cluster, which a failed test may leave broken.
 test-kubeadm: $(STAMP)
@@ -229,10 +229,18 @@ ENGINE ?= $(shell command -v podman || echo docker)
 image:                  ## build the image of the operator; IMAGE=NAME names it, ENGINE=docker chooses the program
 	$(ENGINE) build --file Containerfile --tag $(IMAGE) .
 
-check: $(CHECKS)        ## check style, types, imports and shell scripts
+.PHONY: check-style check-types check-source
+
+check: check-style check-types check-source  ## check style, types, imports and shell scripts
+
+check-style: $(CHECKS)
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+
+check-types: $(CHECKS)
 	$(BIN)/mypy
+
+check-source: $(CHECKS)
 	$(BIN)/lint-imports --no-cache
 	$(BIN)/python -m pytest -q tests/checks
 
