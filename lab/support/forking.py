@@ -171,10 +171,14 @@ def import_all() -> None:
 
 def warm_up() -> None:
     """Do once what each command would compute from the code alone, at its first use."""
+    from etcdpilot.catalog.lookup import recognise
     from etcdpilot.clusterfile.load import ClusterFile
+    from etcdpilot.libs.log_formats import heads
     from etcdpilot.model.codec import hints_of
 
     ClusterFile.model_rebuild()
+    recognise("")  # reads the catalogue
+    heads()
     ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # OpenSSL loads its algorithms
     for kind in gc.get_objects():
         is_ours = isinstance(kind, type) and str(kind.__module__).startswith("etcdpilot.")

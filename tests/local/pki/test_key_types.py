@@ -7,11 +7,14 @@ import pytest
 from etcdpilot.clusterfile.sections import KeyWord
 from etcdpilot.model.spec.certificates import KeyKind
 from etcdpilot.pki.certificate_parser import read_certificate
-from lab.support.extent import only_long
+from lab.support.extent import long_case, only_long
 from lab.support.local.changing import Cluster, reserve_port_pairs
 from lab.support.local.raw_etcd import usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
+
+SLOW_KEYS = ("rsa-3072", "rsa-4096")  # they differ from rsa-2048 only in size
+KEYS = [long_case(key) if key in SLOW_KEYS else key for key in get_args(KeyWord)]
 
 
 @pytest.fixture
@@ -36,7 +39,7 @@ def own_key_size(cluster: Cluster) -> int:
     return read_certificate((cluster.state / "client.crt").read_bytes()).key_size
 
 
-@pytest.mark.parametrize("key", get_args(KeyWord))
+@pytest.mark.parametrize("key", KEYS)
 def test_a_cluster_starts_and_is_backed_up(cluster: Cluster, key: str):
     apply_with(cluster, key)
     cluster.run("backup", "save")
