@@ -12,6 +12,7 @@ import asyncio
 import datetime
 import ipaddress
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -27,7 +28,8 @@ from lab.support.local.ports import take_port
 
 TIMERS = ("--heartbeat-interval", "50", "--election-timeout", "300")
 UP_SECONDS = 60.0
-SERVING_LINE = b"ready to serve client requests"
+# etcd is "ready" a moment earlier, but then still reads its certificates, which tests overwrite.
+SERVING_LINE = re.compile(rb"serving (insecure )?client (traffic|requests)")
 
 
 @dataclass(frozen=True)
@@ -264,7 +266,7 @@ class RawMember:
     async def _serves(self) -> bool:
         with self.log_file.open("rb") as log:
             log.seek(self.log_start)
-            return SERVING_LINE in log.read()
+            return SERVING_LINE.search(log.read()) is not None
 
     async def _accepts(self) -> bool:
         try:

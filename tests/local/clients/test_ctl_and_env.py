@@ -220,13 +220,18 @@ def test_v2_commands_print_the_known_output_if_the_v2_api_is_enabled(etcd: Etcd,
         )
         assert here.run("ctl", "--", "ls", env=v2).out.strip() == "/config"
 
+        def bad_health() -> str:
+            return here.run("ctl", "--", "cluster-health", code=5, env=v2).out
+
+        def is_degraded() -> bool:
+            health = bad_health()
+            return "is unreachable" in health and health.endswith("cluster is degraded\n")
+
         processes = here.members()
         os.kill(processes["etcd-2"], signal.SIGKILL)
-        degraded = here.run("ctl", "--", "cluster-health", code=5, env=v2).out
-        assert "is unreachable" in degraded and degraded.endswith("cluster is degraded\n")
+        until(is_degraded, 60)  # if it was the leader, an election comes first
         os.kill(processes["etcd-1"], signal.SIGKILL)
-        lost = here.run("ctl", "--", "cluster-health", code=5, env=v2).out
-        assert lost.endswith("cluster is unavailable\n")
+        assert bad_health().endswith("cluster is unavailable\n")
     finally:
         here.close()
 
