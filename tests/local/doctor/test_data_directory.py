@@ -21,7 +21,10 @@ from lab.support.local.raw_etcd import RawMember, free_ports, usual_binaries
 from tests.support.way_back import WITH_LOSS, printed_way_back
 
 
-@pytest.fixture(params=usual_binaries(), ids=lambda each: str(each.version))
+@pytest.fixture(
+    params=[*map(long_case, usual_binaries()[:-1]), *usual_binaries()[-1:]],
+    ids=lambda each: str(each.version),
+)
 def etcd(request):
     return request.param
 

@@ -10,13 +10,13 @@ from etcdpilot.features.operator.verdict import RoundVerdict
 from etcdpilot.workflows.context import resources
 from lab.generators.simulate.operated.sequences import draw, draw_story, live
 from lab.generators.simulate.sequence import FAILED, story
-from lab.support.extent import FULL, QUICK, only_long
+from lab.support.extent import FULL, LONG, QUICK, only_long
 
 pytestmark = pytest.mark.timeout(2400)
 
 
 def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_true(site):
-    for seed in range(1, 41 if FULL else 3 if QUICK else 21):
+    for seed in range(1, 41 if FULL else 21 if LONG else 3 if QUICK else 11):
         run = live(site, draw(seed))
         assert run.ending != FAILED, story(seed, draw(seed), run)
 
