@@ -20,11 +20,11 @@ from lab.support.extent import long_case, only_long
 from lab.support.local.raw_etcd import RawMember, free_ports, usual_binaries
 from tests.support.way_back import WITH_LOSS, printed_way_back
 
+OLDER_RELEASES = [long_case(each) for each in usual_binaries()[:-1]]
+NEWEST_RELEASE = usual_binaries()[-1:]
 
-@pytest.fixture(
-    params=[*map(long_case, usual_binaries()[:-1]), *usual_binaries()[-1:]],
-    ids=lambda each: str(each.version),
-)
+
+@pytest.fixture(params=OLDER_RELEASES + NEWEST_RELEASE, ids=lambda each: str(each.version))
 def etcd(request):
     return request.param
 

@@ -15,8 +15,16 @@ from lab.support.extent import FULL, LONG, QUICK, only_long
 pytestmark = pytest.mark.timeout(2400)
 
 
+def last_seed():
+    if FULL:
+        return 40
+    if LONG:
+        return 20
+    return 2 if QUICK else 10
+
+
 def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_true(site):
-    for seed in range(1, 41 if FULL else 21 if LONG else 3 if QUICK else 11):
+    for seed in range(1, last_seed() + 1):
         run = live(site, draw(seed))
         assert run.ending != FAILED, story(seed, draw(seed), run)
 
