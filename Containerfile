@@ -5,7 +5,9 @@ FROM ${BASE} AS build
 WORKDIR /source
 COPY pyproject.toml README.md LICENSE ./
 COPY requirements/dev.txt ./
+COPY release/build_hook.py ./release/
 COPY src ./src
+ARG COMMIT
 # The libraries have the releases that the tests ran with.
 RUN sed -n '/^[A-Za-z0-9]/s/ *\\$//p' dev.txt > tested.txt \
  && python -m venv /opt/etcdpilot \
@@ -15,5 +17,7 @@ RUN sed -n '/^[A-Za-z0-9]/s/ *\\$//p' dev.txt > tested.txt \
 FROM ${BASE}
 COPY --from=build /opt/etcdpilot /opt/etcdpilot
 ENV PATH=/opt/etcdpilot/bin:$PATH
+ARG VERSION COMMIT
+LABEL org.opencontainers.image.version=$VERSION org.opencontainers.image.revision=$COMMIT
 USER 65532:65532
 ENTRYPOINT ["etcdpilot"]

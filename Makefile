@@ -223,11 +223,13 @@ dist: $(STAMP)          ## build the wheels, the source archive and the executab
 release: dist           ## build them, and test them; after `make lab` also on real hosts
 	@ETCDPILOT_RELEASE=1 $(BIN)/python -m pytest -q tests/packaging
 
-IMAGE  ?= etcdpilot:latest
-ENGINE ?= $(shell command -v podman || echo docker)
+VERSION = $(shell sed -n 's/^__version__ = "\(.*\)"/\1/p' src/etcdpilot/__init__.py)
+COMMIT  = $(shell git describe --always --dirty --abbrev=9 --exclude='*' 2>/dev/null)
+IMAGE  ?= etcdpilot:$(VERSION) etcdpilot:latest
+ENGINE ?= $(shell command -v docker || echo podman)
 
-image:                  ## build the image of the operator; IMAGE=NAME names it, ENGINE=docker chooses the program
-	$(ENGINE) build --file Containerfile --tag $(IMAGE) .
+image:                  ## build the image of the operator; IMAGE=NAME names it, ENGINE=podman chooses the program
+	$(ENGINE) build --file Containerfile --build-arg VERSION=$(VERSION) --build-arg COMMIT=$(COMMIT) $(addprefix --tag ,$(IMAGE)) .
 
 .PHONY: check-style check-types check-source
 

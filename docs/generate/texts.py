@@ -18,6 +18,8 @@ VARIABLES = {
     "ETCDPILOT_CA_PASSPHRASE": "The passphrase of the CA keys, if they are encrypted.",
     "ETCDPILOT_CA_PASSPHRASE_FILE": "A file that holds the passphrase of the CA keys.",
     "ETCDPILOT_SSH_PASSPHRASE": "The passphrase of the SSH key, if no agent holds it.",
+    "ETCDPILOT_SUDO_PASSWORD": "The password for `sudo` on the hosts. Timers ignore it.",
+    "ETCDPILOT_SUDO_PASSWORD_FILE": "A file with mode 0600 that holds the password for `sudo` on the hosts.",
     "ETCDPILOT_WATCH_AFTER_CHANGE": "The default of `etcd.watch-after-change`, such as `0s` in tests.",
     "ETCDPILOT_PROBE_SCALE": "A factor from 1 to 10 for the time that a member gets to answer a probe, such as "
     "0.7 s in `status`. Raise it if a slow link or a busy machine makes members seem `unreachable`.",

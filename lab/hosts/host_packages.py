@@ -17,7 +17,7 @@ from lab.hosts.packages import download_packages
 from lab.support.paths import cache_folder
 from lab.support.programs import LabError
 
-PACKAGES = ("etcd-server", "etcd-client", "supervisor")
+PACKAGES = ("etcd-server", "etcd-client", "supervisor", "nftables")
 MAILER = "dma"
 DPKG_STATUS = "var/lib/dpkg/status"
 
@@ -70,13 +70,18 @@ def install_packages(host: Host, *packages: str) -> None:
 
 
 def install_mailer(host: Host) -> None:
-    """Install a sendmail without a relay, which delivers to /var/mail. Only long tests need it, so
-    it is downloaded at its first use."""
-    cached = cache_folder() / f"mailer-{base_folder().name}"
-    if not cached.is_dir():
-        with beside(cached) as folder:
-            download_archives(MAILER, folder / MAILER)
-    install_archives(host, cached / MAILER)
+    """Install a sendmail without a relay, which delivers to /var/mail."""
+    install_on_demand(host, MAILER)
+
+
+def install_on_demand(host: Host, *packages: str) -> None:
+    """Install packages that only long tests need. Each is downloaded at its first use."""
+    for package in packages:
+        cached = cache_folder() / f"package-{package}-{base_folder().name}"
+        if not cached.is_dir():
+            with beside(cached) as folder:
+                download_archives(package, folder / package)
+        install_archives(host, cached / package)
 
 
 def install_archives(host: Host, *folders: Path) -> None:

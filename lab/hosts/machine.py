@@ -226,13 +226,13 @@ class Machine:
             "--link-journal=no",
             "--console=pipe",
             *(f"--bind={outside}:{inside}" for outside, inside in disks(self.folder)),
+            "--capability=CAP_NET_ADMIN",  # for a firewall in its own network namespace
             *(self._node_options() if self.record.node_image else ()),
             "--boot",
         ]
 
     def _node_options(self) -> list[str]:
         return [
-            "--capability=CAP_NET_ADMIN",
             "--system-call-filter=@keyring bpf",  # for runc
             *(f"--bind={self.folder / name}:/var/lib/{name}" for name in _NODE_DIRECTORIES),
         ]

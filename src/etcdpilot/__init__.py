@@ -7,7 +7,7 @@ reaches them from Python:
 Everything that programs of others may use is listed in `__all__`.
 """
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 # Each name is loaded when it is first used: this import costs next to nothing. (Type checkers take
 # any TYPE_CHECKING for true; the one of `typing` would have to be imported.)

@@ -16,14 +16,14 @@ UNUSUAL = f"""
 set -e
 for program in {OFTEN_MISSING}; do rm -f /usr/bin/$program; done
 ln -sfn bash /usr/bin/sh
-for home in /root /home/admin; do
+for home in /root /home/admin /home/clerk; do
     echo 'printf "Welcome\\nsend\\n"; sh -c "echo No mail >&2"; printf ours' | tee $home/.cshrc >$home/.bashrc
 done
 echo 'Authorized use only' >/etc/issue.net
 echo 'Banner /etc/issue.net' >/etc/ssh/sshd_config.d/banner.conf
 systemctl reload ssh
 shell=$(command -v tcsh || command -v bash)
-sed -i -E "/^(root|admin):/s|[^:]*$|$shell|" /etc/passwd
+sed -i -E "/^(root|admin|clerk):/s|[^:]*$|$shell|" /etc/passwd
 """
 
 # Notes the absolute paths that it is asked to label.

@@ -9,6 +9,7 @@ import pytest
 from etcdpilot.hosts.data_files import download
 from lab.hosts import Host
 from lab.hosts.base import DEBIAN_11, DEBIAN_13
+from lab.hosts.company_servers import SUDO_PASSWORD, ask_for_sudo_password
 from lab.hosts.installations.own_cluster import Site
 from lab.hosts.preparing import boot_as
 from lab.support.etcd_versions import all_versions
@@ -93,7 +94,10 @@ def test_a_password_for_sudo_rs_and_the_tools_of_busybox_are_named(lab, tmp_path
     (host,) = lab.hosts
     boot_as(host, DEBIAN_13)
     site = Site(lab, tmp_path).init(f"clerk@{host.address}", bare=True)
-    assert "NOPASSWD" in site.apply(code=3)
+    assert "$ETCDPILOT_SUDO_PASSWORD" in site.apply(code=3)
+    ask_for_sudo_password([host])
+    assert "has rejected" in site.apply(code=3, env={"ETCDPILOT_SUDO_PASSWORD": "wrong"})
+    assert "steps" in site.apply("--dry-run", env={"ETCDPILOT_SUDO_PASSWORD": SUDO_PASSWORD})
 
     host.run("busybox --install -s /usr/local/bin")
     refusal = site.init(bare=True).apply(code=3)

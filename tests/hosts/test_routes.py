@@ -64,8 +64,8 @@ def test_hosts_behind_nat_get_their_private_addresses(site, count):
     public = [public_address(each) for each in site.lab.hosts[:count]]
     with behind_nat(site.lab):
         site.init(*public)
-        assert "`address`" in shown(site, "apply", "--yes", code=None)
-        advised = re.findall(r"`(address: \S+)`", shown(site, "check", "hosts", code=1))
+        assert rules(site, "check", "hosts") == ["HOST-014"] * count
+        advised = re.findall(r"`(address: \S+)`", shown(site, "apply", "--yes", code=3))
         for host, setting in zip(public, advised, strict=True):
             site.edit((f"host: {host}", f"host: {host}, {setting}"))
         assert rules(site, "check", "hosts") == []
@@ -99,7 +99,7 @@ def test_refused_forwarding_is_named(site, verdict):
         forbid_forwarding(host)
     with only_ssh(site.lab, verdict):
         assert rules(site, "check", "hosts") == ["HOST-013"]
-        assert "AllowTcpForwarding" in shown(site, "apply", "--yes", code=5)
+        assert "AllowTcpForwarding" in shown(site, "apply", "--yes", code=3)
     site.apply()
     with only_ssh(site.lab, verdict):
         for command in ("status", "repair --yes", "backup save", "kv get /a"):

@@ -64,7 +64,7 @@ async def test_a_user_whose_sudo_wants_a_password_is_told_so_at_once(at_controll
             await host.look(question())
     assert failed.value.host == "h1"
     assert "clerk may not become root without a password" in failed.value.why
-    assert "NOPASSWD" in failed.value.remedy
+    assert "$ETCDPILOT_SUDO_PASSWORD" in failed.value.remedy
 
 
 @pytest.mark.usefixtures("on_port_2222")
@@ -259,7 +259,7 @@ async def test_a_copy_lasts_while_the_host_reads_and_fails_when_it_stops(
     async with over_ssh(at_controller) as host:
         rest = await host.shell.run("copying", slowly, stdin=pieces, patience=5)
         assert int(rest) == 24 << 20
-        monkeypatch.setattr("etcdpilot.hosts.shell.STALLED_SECONDS", 0.5)
+        monkeypatch.setattr("etcdpilot.hosts.running_script.STALLED_SECONDS", 0.5)
         with pytest.raises(HostFailed) as failed:
             await host.shell.run("copying", "sleep 60", stdin=pieces, patience=600)
         assert "stalled" in failed.value.why

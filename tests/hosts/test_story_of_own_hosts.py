@@ -1,4 +1,4 @@
-"""One cluster on hosts goes through its whole life, with the commands of the guides."""
+"""One cluster on hardened hosts goes through its whole life, with the commands of the guides."""
 
 from __future__ import annotations
 
@@ -8,6 +8,13 @@ import pytest
 import yaml
 
 from lab.hosts import Lab
+from lab.hosts.company_servers import (
+    SUDO_PASSWORD,
+    close_with_nftables,
+    harden,
+    own_firewalls,
+    run_printed_commands,
+)
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site, bring_programs
 from lab.hosts.perimeter import only_ssh
@@ -42,8 +49,10 @@ def test_its_whole_life_needs_no_port_but_that_of_ssh(lab: Lab, tmp_path: Path) 
 
 
 def live_through_all_stages(reader: Reader, ledger: Ledger) -> None:
+    with own_firewalls(reader.site.lab):
+        build(reader, ledger)
+    ledger.check("build")
     for stage in (
-        build,
         back_up_and_drill,
         upgrade,
         rotate_the_ca,
@@ -60,11 +69,15 @@ def prepare_empty_hosts(lab: Lab, folder: Path) -> tuple[Reader, Ledger]:
     """Boot three hosts and three spare ones. Files of this machine stand in for downloads."""
     lab.clean(6)
     make_unusual(lab.hosts)
+    harden(lab.hosts)
     bring_programs(lab.hosts[3:], next_release())
     site = Site(lab, folder / "site")
     in_the_lab = {f"10.0.1.{10 + place}": host.address for place, host in enumerate(lab.hosts)}
     in_the_lab["/srv/backups"] = str(folder / "backups")
     in_the_lab['"gs://bucket/etcd", credentials-file: google.json'] = str(folder / "copies")
+    in_the_lab |= {"user: ops": "user: clerk", "~/.config/etcd-sudo": str(folder / "password")}
+    (folder / "password").write_text(f"{SUDO_PASSWORD}\n")
+    (folder / "password").chmod(0o600)
     first = Release(folder / "downloads", etcd_of(FIRST_RELEASE))
     variables = {"XDG_CACHE_HOME": str(folder / "cache"), "ETCDPILOT_ARCHIVE": str(first.archive)}
     reader = Reader(site, in_the_lab, variables, next_release().directory)
@@ -73,6 +86,12 @@ def prepare_empty_hosts(lab: Lab, folder: Path) -> tuple[Reader, Ledger]:
 
 def build(reader: Reader, ledger: Ledger) -> None:
     reader.follow("deploy/hosts", "etcdpilot init 10.0.1.10")
+    reader.site.set_sections(reader.guide("deploy/hosts").example("sudo-password-file"))
+    for host in ledger.hosts:
+        close_with_nftables(host)
+    refusal = reader.follow("deploy/hosts", "etcdpilot apply", code=3)
+    assert not any((host.root / "etc/etcd").exists() for host in ledger.hosts)
+    run_printed_commands(refusal, {f"etcd-{n}": host for n, host in enumerate(ledger.hosts)})
     reader.follow("deploy/hosts", "etcdpilot check hosts")
     reader.follow("deploy/hosts", "etcdpilot apply")
     assert running_releases(ledger) == {FIRST_RELEASE}

@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-PROMPT = re.compile(r"(\[y/N\]|\[\d+\]|to confirm|HOST): $")
+PROMPT = re.compile(r"(\[y/N\]|\[\d+\]|to confirm|HOST|on the hosts): $")
 CONTROL = re.compile(r"(\x1b\[[?\d;]*[A-Za-z]|[\r\n])")
 # No line is wrapped, because the lengths of paths and numbers differ from run to run.
 SETTINGS = {"TERM": "xterm", "NO_COLOR": "1", "COLUMNS": "2000"}

@@ -22,7 +22,7 @@ runs:
       uses: actions/cache/restore@v4
       with:
         path: ${{ runner.temp }}/lab.tar
-        key: lab-${{ runner.environment }}-${{ runner.arch }}-${{ hashFiles('lab/hosts/base.py', 'lab/*_image.py', 'lab/hosts/etcd_binaries.py', 'lab/hosts/kubernetes/**') }}
+        key: lab-${{ runner.environment }}-${{ runner.arch }}-${{ hashFiles('lab/hosts/base.py', 'lab/hosts/*_image.py', 'lab/hosts/host_packages.py', 'lab/hosts/etcd_binaries.py', 'lab/hosts/kubernetes/**') }}
     - if: steps.cache.outputs.cache-hit == 'true'
       run: sudo tar --numeric-owner --xattrs -C /root -xf "$RUNNER_TEMP/lab.tar"
       shell: bash

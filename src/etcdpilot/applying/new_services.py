@@ -1,11 +1,11 @@
 """Tries new services while the members still run, and returns to the user's units if they fail."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.waits import answers
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.service_trial import IN_SANDBOX, TRY_SERVICE
+from etcdpilot.hosts.service_trial import service_problem
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileToWrite
@@ -13,7 +13,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.adoption_steps import TryServices
 from etcdpilot.rendering.guard import guard_path
 from etcdpilot.rendering.options import initial_cluster, member_options
-from etcdpilot.rendering.unit import unit, unit_path
+from etcdpilot.rendering.unit import unit_path
 
 
 async def try_services(step: TryServices, context: StepContext) -> None:
@@ -21,20 +21,11 @@ async def try_services(step: TryServices, context: StepContext) -> None:
     await gather_all(*(remember_own_unit(name, context) for name in step.with_own_units))
 
 
-async def service_problem(name: str, needs: Iterable[tuple[str, str]], context: StepContext) -> str:
-    """Return what TRY_SERVICE prints."""
-    member = context.wanted.machine(name)
-    service, text = member.service, unit(context.wanted, member, {}, {})
-    words = (service.unit, service.user, text, IN_SANDBOX, *(word for x in needs for word in x))
-    shell = (await context.hosts.ssh(name)).shell
-    printed = await shell.run("trying its new service", TRY_SERVICE, *words)
-    return printed.decode(errors="replace").strip().rstrip("/")
-
-
 async def try_service(name: str, step: TryServices, context: StepContext) -> None:
     member = context.wanted.machine(name)
     service = member.service
-    problem = await service_problem(name, needs_of(name, step, context), context)
+    shell = (await context.hosts.ssh(name)).shell
+    problem = await service_problem(shell, context.wanted, member, needs_of(name, step, context))
     if problem == "unknown":
         context.tell(
             f"The new service of {name} could not be tested. Continuing without that check."

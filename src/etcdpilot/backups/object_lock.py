@@ -5,10 +5,10 @@ then be missing from `backup list` during the very time for which it was locked.
 """
 
 import http.client
-import ssl
 import urllib.request
 from datetime import UTC, datetime
 
+from etcdpilot.etcd.outbound import open_url, outbound_context
 from etcdpilot.model.units import time_text
 
 SECONDS = 30
@@ -17,12 +17,12 @@ SECONDS = 30
 def lock_of(signed_url: str, authorities: bytes | None, now: datetime) -> str:
     """Such as `locked until 2027-01-31 12:00 UTC`. Empty if it is not locked, or if the credentials
     may not read that. OSError if the store does not answer."""
-    context = ssl.create_default_context()
+    context = outbound_context()
     if authorities:
         context.load_verify_locations(cadata=authorities.decode())
     request = urllib.request.Request(signed_url, method="HEAD")
     try:
-        with urllib.request.urlopen(request, timeout=SECONDS, context=context) as answer:
+        with open_url(request, SECONDS, context=context) as answer:
             headers = answer.headers
     except http.client.HTTPException as error:
         raise OSError(f"the answer is incomplete: {error}") from None

@@ -27,7 +27,7 @@ from etcdpilot.model.units import plural
     "--user",
     "user",
     default="",
-    help="User for SSH. Must be root or have passwordless sudo.",
+    help="User for SSH. Must be root, or be allowed to use sudo.",
 )
 @SSH_LOGIN
 @click.option("--namespace", help="Run the members as pods in this namespace.")
@@ -110,7 +110,7 @@ def release_for(etcd_dir: str) -> Version:
     if etcd_dir:
         from etcdpilot.releases.local_binaries import named
 
-        return named(etcd_dir).version
+        return named(etcd_dir, for_hosts=True).version
     from etcdpilot.model.etcd.releases import NEWEST
     from etcdpilot.releases.automatic import choose_version
 

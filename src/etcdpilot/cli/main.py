@@ -269,6 +269,8 @@ def run_command() -> int:
             code = main(standalone_mode=False, obj=call)
         finally:
             report(None)
+            if prompts := sys.modules.get("etcdpilot.libs.prompts"):
+                prompts.end_questions()
     except SystemExit as ended:
         code = 1 if isinstance(ended.code, str) else ended.code
     except Exit as ended:

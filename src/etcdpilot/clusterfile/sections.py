@@ -136,7 +136,7 @@ class Section(BaseModel):
 class SshSection(Section):
     """How to log in to the hosts. Without these settings, ~/.ssh/config and the agent decide."""
 
-    user: SshUser | None = optional("User name. Must be root or have `sudo` without a password.")
+    user: SshUser | None = optional("User name. Must be root, or be allowed to use `sudo`.")
     port: Port | None = optional("SSH port. Default: as in ~/.ssh/config, or 22.")
     identity: LocalPath | None = optional("Private key.")
     host_keys: Literal["strict", "accept-new"] | None = optional(
@@ -145,6 +145,11 @@ class SshSection(Section):
     )
     jump: Jump | None = optional(
         "Jump hosts, as in ProxyJump: user@host:port, separated by commas."
+    )
+    sudo_password_file: LocalPath | None = optional(
+        "File with mode 0600 that holds the password for `sudo`. It is read only if sudo asks. Default: "
+        "the password is asked for on the terminal. $ETCDPILOT_SUDO_PASSWORD_FILE and $ETCDPILOT_SUDO_PASSWORD "
+        "override it."
     )
 
 
@@ -156,6 +161,7 @@ def fill_ssh(own: SshSection | None, shared: SshSection | None, folder: str) -> 
         identity=absolute_path(folder, given.identity),
         host_keys=HostKeys(given.host_keys or HostKeys.AS_CONFIGURED),
         jump=given.jump or "",
+        sudo_password_file=absolute_path(folder, given.sudo_password_file),
     )
 
 

@@ -17,10 +17,10 @@ from etcdpilot.console import documents, plans
 from etcdpilot.console.advice import say
 from etcdpilot.console.invocation import Format, wants_details
 from etcdpilot.console.text import clean, wrapped
+from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.sentences import listed
-from etcdpilot.workflows.context.prompts import ask_in_own_thread
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.diagnosing.machines import opening
+from etcdpilot.diagnosing.firewall_advice import opening
 from etcdpilot.diagnosing.option_edits import installed_as, with_places
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import (
@@ -58,7 +58,8 @@ def blocked(port: PortAccess, side: str, why: str) -> Finding:
 
 def opening_of(port: PortAccess) -> Remedy:
     rules = Command.shell("nft list ruleset || iptables-save")
-    return Remedy(opening([port.url.port], port.member, port.firewall), "To list its rules:", rules)
+    host = f"the host of {port.member}"
+    return Remedy(opening([port.url.port], host, port.firewall), "To list its rules:", rules)
 
 
 def dead_address(port: PortAccess, evidence: ClusterEvidence) -> Finding:

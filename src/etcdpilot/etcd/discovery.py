@@ -16,6 +16,7 @@ from typing import Any
 
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.outbound import open_url, outbound_context
 from etcdpilot.etcd.tls_files import read_client_files
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.advice import Command, Remedy
@@ -140,7 +141,7 @@ async def node(url: str, token: str, cacert: str | None) -> dict[str, Any]:
 
 
 def fetch(url: str, cacert: str | None) -> bytes:
-    with urllib.request.urlopen(url, timeout=SECONDS, context=trusting(url, cacert)) as answer:
+    with open_url(urllib.request.Request(url), SECONDS, context=trusting(url, cacert)) as answer:
         return bytes(answer.read(1 << 20))
 
 
@@ -185,9 +186,7 @@ def full(token: str, there: Registered) -> Refused:
 def ask(url: str, method: str, body: bytes, cacert: str | None) -> str:
     request = urllib.request.Request(url, data=body or None, method=method)
     try:
-        with urllib.request.urlopen(
-            request, timeout=SECONDS, context=trusting(url, cacert)
-        ) as answer:
+        with open_url(request, SECONDS, context=trusting(url, cacert)) as answer:
             return str(answer.read(4096).decode())
     except (OSError, ValueError) as error:
         reason = (
@@ -210,7 +209,7 @@ def trusting(url: str, cacert: str | None) -> ssl.SSLContext | None:
         return None
     authorities = read_pem(cacert) if cacert else b""
     try:
-        return ssl.create_default_context(cadata=authorities.decode() if authorities else None)
+        return outbound_context(authorities)
     except ssl.SSLError as error:
         what = f"{cacert} cannot be used for the discovery service."
         remedy = "Correct cacert, cert or key of bootstrap.discovery."

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
@@ -113,12 +114,16 @@ def writing(path: Path) -> Iterator[None]:
 
 
 def no_room(path: str, error: OSError) -> HostFailed:
-    return HostFailed(
-        "this machine",
-        f"{path} could not be written.",
-        why=f"{error.strerror}.",
-        remedy="Free some space on its disk, then run the same command again to continue.",
-    )
+    from etcdpilot.files.scratch import is_in_tmpdir
+
+    remedy = Remedy("Free some space on its disk, then run the same command again to continue.")
+    if is_in_tmpdir(Path(path)):
+        remedy = Remedy(
+            "Free some space, or name a directory on another disk. Then run the same command again to continue.",
+            Command.shell("export TMPDIR=DIRECTORY"),
+        )
+    what = f"{path} could not be written."
+    return HostFailed("this machine", what, why=f"{error.strerror}.", remedy=remedy)
 
 
 def write_again(path: Path, data: bytes) -> None:

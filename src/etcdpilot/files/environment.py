@@ -5,12 +5,27 @@ Every child process takes its environment from here; `test_child_processes.py` e
 
 import os
 import re
+from contextvars import ContextVar
+
+from etcdpilot.model.addresses import PROXIES
 
 ETCD_PREFIXES = ("ETCD_", "ETCDCTL_", "ETCDUTL_")  # etcd and its tools read these as options
-PROXIES = ("http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY")
+# What decides how a download, a heartbeat or a message leaves this machine. Timers keep these.
+NETWORK_SETTINGS = (
+    *PROXIES,
+    "NO_PROXY",
+    "no_proxy",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "REQUESTS_CA_BUNDLE",
+)
 # Proxies and private mirrors can have logins.
 FOR_PIP = (*PROXIES, "PIP_", "UV_")
 FOR_GO = (*PROXIES, "GOPROXY", "GOSUMDB", "GIT_")
+
+SUDO_PASSWORD, SUDO_PASSWORD_FILE = "ETCDPILOT_SUDO_PASSWORD", "ETCDPILOT_SUDO_PASSWORD_FILE"
+# Whether a timer has started this command. It then takes the password for sudo only from a file.
+IS_TIMER: ContextVar[bool] = ContextVar("timer", default=False)
 
 OWN_PASSPHRASES = frozenset(
     {
@@ -20,6 +35,8 @@ OWN_PASSPHRASES = frozenset(
         "ETCDPILOT_SSH_PASSPHRASE",
         "ETCDPILOT_PASSWORD",
         "ETCDPILOT_V2_USER",
+        SUDO_PASSWORD,
+        SUDO_PASSWORD_FILE,
     }
 )
 # Ours, those of the object stores, and etcdctl's NAME:PASSWORD.

@@ -30,6 +30,12 @@ def scratch_folder(parent: Path | None = None) -> Iterator[Path]:
         os.close(lock)
 
 
+def is_in_tmpdir(path: Path) -> bool:
+    """Tell whether the path is in a scratch folder that another $TMPDIR would move."""
+    folders = (each for each in path.parents if each.name.startswith(PREFIX))
+    return any(each.parent == Path(tempfile.gettempdir()) for each in folders)
+
+
 def delete_abandoned(parent: Path | None = None) -> None:
     for mark in Path(parent or tempfile.gettempdir()).glob(f"{PREFIX}*/{IN_USE}"):
         with suppress(OSError), open_handle(mark.parent, DIRECTORY) as lock:

@@ -19,7 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writing
-from etcdpilot.files.environment import ETCD_PREFIXES, PROXIES, child_environment
+from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in, existing_part
@@ -38,7 +38,7 @@ from etcdpilot.hosts.processes import (
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.hosts.uninstall import Installation
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.addresses import PROXIES, MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.etcd.processors import consent_for
 from etcdpilot.model.spec.files import FileObservation, FileToWrite

@@ -7,6 +7,7 @@ It is in /run, so it is gone after a restart of the host.
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import (
     Free,
     HeldBy,
@@ -149,18 +150,25 @@ printf '%s\n' "$etcdpilot_step" >"$etcdpilot_lock/step"
 NO_CHECK = "require_lock() { :; }\n"
 
 
-def lock_state(printed: bytes) -> LockState:
-    """Parse the output of ACQUIRE and RENEW."""
-    word, *lines = printed.decode(errors="replace").splitlines()
+def lock_state(printed: bytes, host: str) -> LockState:
+    """Parse the output of ACQUIRE and RENEW. Raises HostFailed if it is something else."""
+    word, *lines = printed.decode(errors="replace").split("\n")
     silent, owner, step = (*lines, "", "", "")[:3]
+    has_age = silent.removeprefix("-").isdecimal()  # negative after the clock was set back
     match word:
         case "ours":
             return Ours()
+        case "free":
+            return Free()
         case "superseded":
             return Superseded(printable(silent))
         case "took":
             return Ours(Holder.parse(silent, owner, step))
-        case "free":
-            return Free()
-        case _:
+        case "held" if has_age:
             return HeldBy(Holder.parse(silent, owner, step))
+    raise HostFailed(
+        host,
+        f"The lock on {host} could not be read.",
+        why=f"The host answered {printed[:60]!r}.",
+        remedy="Check that nothing adds to the output of commands that root runs there.",
+    )

@@ -58,10 +58,12 @@ class SshLogin:
     keys: HostKeys = HostKeys.AS_CONFIGURED
     jump: str = ""
     has_file: bool = True  # False: the settings come from the command line
+    sudo_password_file: str = ""
 
     @classmethod
     def of(cls, host: str, ssh: Ssh) -> SshLogin:
-        return cls(host, ssh.user, ssh.port, ssh.identity, ssh.host_keys, ssh.jump)
+        login = cls(host, ssh.user, ssh.port, ssh.identity, ssh.host_keys, ssh.jump)
+        return replace(login, sudo_password_file=ssh.sudo_password_file)
 
     def through(self, jump: str) -> SshLogin:
         """The login for a jump host `[ssh://][user@]host[:port]`, with the same identity and host

@@ -12,14 +12,16 @@ from collections.abc import Sequence
 
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import is_address
 from etcdpilot.model.reports.host_checks import Firewall, FirewallKind
 from etcdpilot.model.state.locks import printable
 
 SECONDS = 60.0
 
-# Ends a script whose $4 is the address of the member.
+# A script, or the end of one, whose $4 is the address of the member. firewalld and ufw come first,
+# because they write the rules of the others.
 FIREWALL = r"""
+say() { printf '%s\0' "$@"; }
+case $4 in *:*) tables=ip6tables ;; *) tables=iptables ;; esac
 if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; then
     device='' zone=''
     [ -z "$4" ] || device=$(ip -o addr show to "$4" 2>/dev/null | sed -n '1s/^[0-9]*: *\([^ @]*\).*/\1/p')
@@ -27,6 +29,19 @@ if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; t
     say firewall firewalld zone "$zone"
 elif command -v ufw >/dev/null && ufw status 2>/dev/null | grep -q '^Status: active'; then
     say firewall ufw
+elif "$tables" -S INPUT 2>/dev/null | grep -qE -e '(-P INPUT|-j) (DROP|REJECT)'; then
+    say firewall "$tables"
+else
+    nft list chains 2>/dev/null | while read -r word first second third _; do
+        case "$word $second $third" in
+        table*) family=$first table=$second ;;
+        chain*) chain=$first ;;
+        "type hook input")
+            nft list chain "$family" "$table" "$chain" | grep -qwE 'drop|reject' &&
+                say firewall nftables chain "$family $table $chain"
+            ;;
+        esac
+    done
 fi
 exit 0
 """
@@ -36,10 +51,10 @@ own_addresses() {
         hostname -I 2>/dev/null || true
 }
 """
-# $1 data directory, $2 addresses to measure the way to, $3 names to look up, $4 its own address.
+# $1 data directory, $2 addresses to measure the way to, $3 nothing, $4 its own address.
 MEASURE = r"""
 say() { printf '%s\0' "$@"; }
-data=$1 addresses=$2 names=$3
+data=$1 addresses=$2
 export LC_ALL=C
 while [ ! -d "$data" ] && [ "$data" != / ]; do data=$(dirname -- "$data"); done
 file=$data/.etcdpilot-disk-test.$$
@@ -55,17 +70,12 @@ if dd if=/dev/zero of="$file" bs=8k count=100 conv=excl,fsync 2>/dev/null; then
         number=$((number + 1))
     done
 fi
-[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind 2>/dev/null)" = 1 ] || say own "$(own_addresses)"
-for name in $names; do
-    command -v getent >/dev/null || break
-    getent ahosts "$name" >/dev/null || say unresolved "$name"
-done
 for address in $addresses; do
     command -v ping >/dev/null || break
     say ping "$address $(ping -n -q -c 20 -i 0.05 -W 1 "$address" 2>&1)"
 done
 """
-MEASURE = OWN_ADDRESSES + MEASURE + FIREWALL
+MEASURE += FIREWALL
 
 # Accepts connections on these ports until its input ends, if systemd's tool for that exists.
 # The listeners do not run under `timeout`: that of uutils 0.0.30 does not pass SIGTERM on.
@@ -102,16 +112,12 @@ class Measured:
     """`ways`: address, average round trip in seconds, and the share of packets that were lost."""
 
     writes: tuple[float, ...]
-    unresolved: tuple[str, ...]
     ways: tuple[tuple[str, float | None, float | None], ...]
     firewall: Firewall | None = None
-    addresses: tuple[str, ...] = ()  # on which programs can listen; empty if that is not known
 
 
-def arguments(
-    data: str, addresses: Sequence[str], names: Sequence[str], own: str = ""
-) -> tuple[str, ...]:
-    return data, " ".join(addresses), " ".join(names), own
+def arguments(data: str, addresses: Sequence[str], own: str = "") -> tuple[str, ...]:
+    return data, " ".join(addresses), "", own
 
 
 def measured(printed: bytes) -> Measured:
@@ -119,9 +125,9 @@ def measured(printed: bytes) -> Measured:
     said = answers(printed)
     writes = tuple(float(found[1]) for found in map(TOOK.search, said["write"]) if found)
     kind = next((each for each in FirewallKind if each.value in said["firewall"]), None)
-    firewall = Firewall(kind, printable(said.first("zone"))) if kind else None
-    own = tuple(filter(is_address, " ".join(said["own"]).split()))
-    return Measured(writes, tuple(said["unresolved"]), tuple(map(way, said["ping"])), firewall, own)
+    zone, chains = printable(said.first("zone")), tuple(map(printable, said["chain"]))
+    firewall = Firewall(kind, zone, chains) if kind else None
+    return Measured(writes, tuple(map(way, said["ping"])), firewall)
 
 
 def way(text: str) -> tuple[str, float | None, float | None]:

@@ -123,10 +123,10 @@ class MemberRoutes:
         self._announce()
         return self.tunnels
 
-    async def try_all(self) -> None:
-        """Decide for each member now, while something listens on its port."""
+    async def try_all(self, names: Collection[str]) -> None:
+        """Decide for these members now, while something listens on their ports."""
         self._retry_at.clear()
-        members = (each for each in self._hosts.wanted.members if each.name not in self.tunnels)
+        members = [self._hosts.wanted.member(name) for name in names if name not in self.tunnels]
         await self.reconsider({each.name: self._begin(self._knock(each)) for each in members})
 
     def require(self, names: Collection[str], *, waited: float = math.inf) -> None:

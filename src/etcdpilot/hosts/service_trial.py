@@ -1,22 +1,16 @@
 """Tries the access of a service to its files, with its real user and sandbox, before it starts."""
 
-from etcdpilot.hosts.write import MAKE_USER, REPLACED_DROP_INS
+from __future__ import annotations
 
-# $1 a user, then directories. Prints those of them and above them that belong to somebody else,
-# and that others may not enter.
-CLOSED_DIRECTORIES = r"""
-user=$1 count=$#
-for path; do
-    while [ "${path#/}" != "$path" ]; do
-        set -- "$@" "$path"
-        path=${path%/*}
-    done
-done
-shift "$count"
-stat -L -c '%A %U %n' -- "$@" 2>/dev/null | while read -r mode owner path; do
-    case $mode in d*[-T]) [ "$owner" = "$user" ] || printf '%s\n' "$path" ;; esac
-done
-"""
+from collections.abc import Iterable
+from typing import TYPE_CHECKING
+
+from etcdpilot.hosts.write import MAKE_USER, REPLACED_DROP_INS
+from etcdpilot.rendering.unit import unit
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.shell import Shell
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 # Runs as the service. Each line of the file $1 is a kind of access and a path. It exits with 10
 # plus the number of the first line that fails, because the sandbox may let it write nowhere.
@@ -87,3 +81,13 @@ else
 fi
 """
 )
+
+
+async def service_problem(
+    shell: Shell, wanted: ClusterSpec, member: MemberSpec, needs: Iterable[tuple[str, str]]
+) -> str:
+    """Return what TRY_SERVICE prints. It leaves nothing behind but a user that was missing."""
+    service, text = member.service, unit(wanted, member, {}, {})
+    words = (service.unit, service.user, text, IN_SANDBOX, *(word for x in needs for word in x))
+    printed = await shell.run("trying its new service", TRY_SERVICE, *words, changes=False)
+    return printed.decode(errors="replace").strip().rstrip("/")

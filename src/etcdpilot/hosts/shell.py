@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, closing, suppress
@@ -13,14 +12,11 @@ import asyncssh
 from etcdpilot.hosts.connection_errors import REACHING, unreachable
 from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, HostLock
 from etcdpilot.hosts.login import SshLogin, log_in
+from etcdpilot.hosts.login_failures import NoRootShell, quoted
 from etcdpilot.hosts.old_systems import portable
-from etcdpilot.hosts.preopened_shell import (
-    BEGIN,
-    PreopenedShell,
-    Process,
-    script_line,
-    waiting_shell,
-)
+from etcdpilot.hosts.preopened_shell import PreopenedShell
+from etcdpilot.hosts.root_shell import Process, RootShells
+from etcdpilot.hosts.running_script import STALLED_SECONDS, Printed, RunningScript, Stalled
 from etcdpilot.libs.request_log import traced
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
@@ -30,13 +26,6 @@ CHANNELS = 7  # and one waiting shell; sshd's MaxSessions is 10 by default
 CHANNEL_SECONDS = 5.0  # sshd may still count a channel that has just been closed
 QUEUE_SECONDS = 2.0
 PATIENCE = 60.0
-STALLED_SECONDS = 120.0  # for one piece of a script's input
-PIECE = 1 << 20
-MOST_PRINTED = 64 << 20  # by one script; a host that was taken over may never stop
-
-
-class Stalled(Exception):
-    """The host does not read the input of a script any more."""
 
 
 class Shell:
@@ -49,7 +38,8 @@ class Shell:
         self._connection: asyncssh.SSHClientConnection | None = None
         self._opening = asyncio.Lock()
         self._channels = asyncio.Semaphore(CHANNELS)
-        self._waiting = PreopenedShell()
+        self._roots = RootShells(login)
+        self._waiting = PreopenedShell(self._roots)
         self._sessions: list[Process] = []
         self._spare: Shell | None = None
         self._done: list[str] = []
@@ -67,6 +57,7 @@ class Shell:
             return self._connection
 
     async def close(self) -> None:
+        await self._roots.settle()
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
@@ -97,8 +88,8 @@ class Shell:
             script = NO_CHECK + portable(script)
         async with self._traced_channel(doing):
             async with self._blamed(doing, patience):
-                with closing(await self._begin(script, *arguments)) as process:
-                    printed = await converse(process, stdin, patience)
+                with closing(await self._begin(script, *arguments)) as running:
+                    printed = await running.converse(stdin, patience)
             self._judge(doing, printed)
         self._done.append(doing)
         return printed.out
@@ -114,21 +105,15 @@ class Shell:
         """Pass the output of a script that changes nothing to `into`, in pieces. HostFailed as for
         `run`. Returns False if the script ended with the status `absent`."""
         async with self._traced_channel(doing), self._blamed(doing, PATIENCE):
-            with closing(await self._begin(script, *arguments)) as process:
-                process.stdin.write_eof()
-                greeting, piece = await read_greeting(process.stdout)
-                while piece or (
-                    piece := await asyncio.wait_for(process.stdout.read(PIECE), PATIENCE)
-                ):
+            with closing(await self._begin(script, *arguments)) as running:
+                running.end_input()
+                while piece := await asyncio.wait_for(running.read(), PATIENCE):
                     try:
                         await asyncio.to_thread(into, piece)
                     except OSError as error:
                         raise not_written_here(doing, error) from error
-                    piece = b""
-                output = await asyncio.wait_for(process.stderr.read(), PATIENCE)
-                await asyncio.wait_for(process.wait_closed(), PATIENCE)
-        printed = Printed(greeting, output, process.exit_status, "")
-        if absent and printed.has_begun and printed.status == absent:
+                printed = await running.converse((), PATIENCE)
+        if absent and printed.status == absent:
             return False
         self._judge(doing, printed)
         return True
@@ -139,13 +124,13 @@ class Shell:
         `run`."""
         async with self._traced_channel(doing):
             async with self._blamed(doing, PATIENCE):
-                process = await self._begin(script, *arguments)
+                running = await self._begin(script, *arguments)
             try:
                 yield
             finally:
                 async with self._blamed(doing, PATIENCE):
-                    with closing(process):
-                        printed = await converse(process, (), PATIENCE)
+                    with closing(running):
+                        printed = await running.converse((), PATIENCE)
                 self._judge(doing, printed)
 
     @asynccontextmanager
@@ -154,12 +139,10 @@ class Shell:
             async with self._channels:
                 yield
 
-    async def _begin(self, script: str, *arguments: str) -> Process:
+    async def _begin(self, script: str, *arguments: str) -> RunningScript:
         process = await self._session()
         self.scripts += 1
-        with suppress(BrokenPipeError, ConnectionResetError):  # the caller reads why it has ended
-            process.stdin.write(script_line(script, *arguments))
-        return process
+        return RunningScript(process, script, *arguments)
 
     async def _session(self) -> Process:
         """Return a shell that waits for its script.
@@ -173,7 +156,7 @@ class Shell:
         may_log_in = True
         while process is None:
             try:
-                process = await waiting_shell(connection)
+                process = await self._roots.open(connection)
             except asyncssh.ChannelOpenError:
                 if process := await self._waiting.take(connection, another=False):
                     break
@@ -195,6 +178,8 @@ class Shell:
     async def _blamed(self, doing: str, patience: float) -> AsyncIterator[None]:
         try:
             yield
+        except NoRootShell as error:
+            raise self._failed(doing, error.why, error.remedy) from error
         except Stalled as error:
             raise self._failed(
                 doing,
@@ -218,9 +203,6 @@ class Shell:
     def _judge(self, doing: str, printed: Printed) -> None:
         if printed.status is None:
             raise self._lost(doing, printed.ended)
-        if not printed.has_begun:
-            output = (printed.out + printed.err).decode(errors="replace").strip()
-            raise self._failed(doing, *why_not_begun(output, self.login.user))
         if printed.status == LOST and self.lock is not None:
             raise lock_lost_on(self.name, printed.err.decode(errors="replace").strip())
         if printed.status:
@@ -259,81 +241,6 @@ def not_written_here(doing: str, error: OSError) -> HostFailed:
     )
 
 
-class Printed:
-    """The result of a script. `status` is None if it did not end by itself. The outputs are those
-    of the login only if the script has not begun."""
-
-    def __init__(self, out: bytes, err: bytes, status: int | None, ended: str) -> None:
-        self.has_begun = BEGIN in out
-        self.out, self.err = (each.split(BEGIN, 1)[-1] for each in (out, err))
-        self.status, self.ended = status, ended
-
-
-async def read_greeting(reader: asyncssh.SSHReader[bytes]) -> tuple[bytes, bytes]:
-    """The output up to the beginning of the script, and what was read of the rest."""
-    found = b""
-    while BEGIN not in found and len(found) < PIECE:
-        if not (piece := await asyncio.wait_for(reader.read(PIECE), PATIENCE)):
-            break
-        found += piece
-    greeting, begin, rest = found.partition(BEGIN)
-    if not begin and len(found) >= PIECE:
-        raise OSError(f"the login shell printed more than {PIECE >> 20} MiB")
-    return greeting + begin, rest
-
-
-async def converse(process: Process, stdin: Iterable[bytes], patience: float) -> Printed:
-    """Write its input and read both outputs. It must end `patience` seconds after its input."""
-    # If the connection is lost, both raise. An error that is not retrieved would print a traceback.
-    reading = asyncio.gather(
-        read_all(process.stdout), read_all(process.stderr), return_exceptions=True
-    )
-    reading.add_done_callback(lambda done: done.cancelled() or done.exception())
-    try:
-        await feed(process, stdin)
-        process.stdin.write_eof()
-        deadline = asyncio.get_running_loop().time() + patience
-        async with asyncio.timeout_at(deadline):
-            out, err = await reading
-    finally:
-        reading.cancel()
-    if isinstance(out, BaseException):
-        raise out
-    if isinstance(err, BaseException):
-        raise err
-    async with asyncio.timeout_at(deadline):
-        await process.wait_closed()
-    signal = process.exit_signal
-    return Printed(
-        out,
-        err,
-        process.exit_status if not signal else None,
-        f"signal {signal[0]}" if signal else "",
-    )
-
-
-async def read_all(reader: asyncssh.SSHReader[bytes]) -> bytes:
-    """Everything until the end. OSError if it is too much to be an answer."""
-    found = bytearray()
-    while piece := await reader.read(PIECE):
-        found += piece
-        if len(found) > MOST_PRINTED:
-            raise OSError(f"the host sent more than {MOST_PRINTED >> 20} MiB")
-    return bytes(found)
-
-
-async def feed(process: Process, stdin: Iterable[bytes]) -> None:
-    try:
-        for piece in stdin:
-            process.stdin.write(piece)
-            async with asyncio.timeout(STALLED_SECONDS):
-                await process.stdin.drain()
-    except TimeoutError:
-        raise Stalled from None
-    except (BrokenPipeError, ConnectionResetError):
-        return  # the caller reads why it has ended
-
-
 def lock_lost_on(name: str, owner: str) -> LockLost:
     """`owner`: as printed by CHECK."""
     if owner == "nobody":
@@ -341,41 +248,3 @@ def lock_lost_on(name: str, owner: str) -> LockLost:
     else:
         why = f"The host of {name} is now locked by another etcdpilot: {printable(owner)}."
     return LockLost(STOPPED, why=why, remedy=Remedy("See what is left to do:", Command("plan")))
-
-
-def quoted(output: str) -> str:
-    """Lines of the host are marked, so that they do not look like advice of etcdpilot."""
-    return "\n".join(f"> {line}" for line in output.splitlines()[-6:])
-
-
-# What sudo and sudo-rs print if they want a password, or do not know the user.
-SUDO_REFUSES = re.compile(
-    r"sudo(-rs)?: (a password is required|a terminal is required|interactive authentication is required)"
-    r"|is not in the sudoers file|is not allowed to execute|I'm afraid I can't do that",
-    re.IGNORECASE,
-)
-
-
-def why_not_begun(output: str, user: str) -> tuple[str, Advice]:
-    """Why the login did not lead to a shell of root, from its output, and what to do."""
-    who = user or "The user that logs in"
-    if "must have a tty to run sudo" in output:
-        why = "sudo on the host works only with a terminal (requiretty)."
-        return why, sudo_advice(f"Defaults:{user or 'USER'} !requiretty", "etcdpilot-tty")
-    if SUDO_REFUSES.search(output):
-        why = f"{who} may not become root without a password."
-        return why, sudo_advice(f"{user or 'USER'} ALL=(ALL) NOPASSWD: ALL", "etcdpilot")
-    if "sudo: not found" in output or "exec: sudo:" in output:
-        return (
-            f"{who} is not root, and the host has no sudo.",
-            "Install sudo there, or log in as root.",
-        )
-    return (
-        f"The SSH session closed before it ran a command.\n{quoted(output)}".strip(),
-        "Log in as a user who has a shell and may run any command.",
-    )
-
-
-def sudo_advice(rule: str, file: str) -> Remedy:
-    allow = Command.shell("echo {} > {}", rule, f"/etc/sudoers.d/{file}")
-    return Remedy("Log in as root. Or allow it, as root on the host:", allow)

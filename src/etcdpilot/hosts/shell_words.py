@@ -9,9 +9,6 @@ PREAMBLE = (
     "0d????-??-??0d????-??-?) PATH=$PATH:$_top/bin ;; esac; fi; done; "
 )
 
-# `sudo -n` fails at once if it needs a password.
-AS_ROOT = '[ "$(id -u)" = 0 ] && exec /bin/sh -c "$@"; exec sudo -n /bin/sh -c "$@"'
-
 
 def quote(word: str) -> str:
     """One word for sh. ValueError if it contains a NUL."""
@@ -20,11 +17,14 @@ def quote(word: str) -> str:
     return "'" + word.replace("'", "'\\''") + "'"
 
 
-def command(script: str, *arguments: str, become_root: bool = False) -> str:
-    """A command line that runs `script` with `arguments` as $1, $2, …, whatever they contain."""
+def command(script: str, *arguments: str, through: str = "") -> str:
+    """A command line that runs `script` with `arguments` as $1, $2, …, whatever they contain.
+
+    `through` is a script that runs first, and ends with `exec /bin/sh -c "$@"`.
+    """
     words = [PREAMBLE + script, "etcdpilot", *arguments]
-    if become_root:
-        words = [AS_ROOT, "etcdpilot", *words]
+    if through:
+        words = [through, "etcdpilot", *words]
     return " ".join(("exec /bin/sh -c", *(quote(word) for word in words)))
 
 

@@ -339,10 +339,11 @@ class SshHost:
         printed = await self._ask(
             "taking the lock", ACQUIRE, lock.cluster, lock.owner, stale, lock.controller
         )
-        return lock_state(printed)
+        return lock_state(printed, self.name)
 
     async def renew(self, lock: HostLock) -> LockState:
-        return lock_state(await self._ask("renewing the lock", RENEW, *lock.arguments))
+        printed = await self._ask("renewing the lock", RENEW, *lock.arguments)
+        return lock_state(printed, self.name)
 
     async def release(self, lock: HostLock) -> None:
         self.shell.lock = None

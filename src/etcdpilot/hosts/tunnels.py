@@ -18,6 +18,7 @@ from etcdpilot.model.reports.routes import NO_FORWARDING
 from etcdpilot.model.state.locks import printable
 
 PIECE = 1 << 16
+CONNECTION_LOST = "the SSH connection was lost"
 Value = TypeVar("Value")
 Channel = tuple[asyncssh.SSHReader[bytes], asyncssh.SSHWriter[bytes]]
 
@@ -60,7 +61,7 @@ class Forwarding:
         except asyncssh.ChannelOpenError as error:
             return None if is_prohibited(error) else error.reason
         except (OSError, asyncssh.Error):
-            return "the SSH connection was lost"
+            return CONNECTION_LOST
         to.close()
         return ""
 

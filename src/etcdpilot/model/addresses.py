@@ -9,6 +9,8 @@ from etcdpilot.libs.values import dataclass
 
 # Another machine that connects to one of these connects to itself.
 OWN_MACHINE = ("localhost", "::1", "0.0.0.0", "::")
+# The variables that send connections through a proxy.
+PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")
 
 
 @dataclass(frozen=True, slots=True)

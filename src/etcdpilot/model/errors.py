@@ -105,19 +105,24 @@ class SpecError(EtcdpilotError):
         return Remedy(super().whole, *map(str, self.problems))
 
 
+def install_command(package: str, remark: str = "") -> Command:
+    """Return the command that adds a package to the environment of this etcdpilot.
+
+    A bare `pip` belongs to another environment than that of pipx or uv, and uv installs no pip.
+    """
+    import sys
+    from importlib.util import find_spec
+
+    installer = "{} -m pip install {}" if find_spec("pip") else "uv pip install -p {} {}"
+    return Command.shell(installer, sys.executable, package, remark=remark)
+
+
 class MissingExtra(SpecError):
     """An optional part of etcdpilot that is not installed."""
 
     def __init__(self, what: str, extra: str) -> None:
-        import sys
-        from importlib.util import find_spec
-
-        pip = Command.shell("{} -m pip install", sys.executable)
-        if not find_spec("pip"):
-            pip = Command.shell("uv pip install -p {}", sys.executable)
-        super().__init__(
-            what, remedy=Remedy("Install them with:", pip.plus("etcdpilot[{}]", extra))
-        )
+        command = install_command(f"etcdpilot[{extra}]")
+        super().__init__(what, remedy=Remedy("Install them with:", command))
 
 
 class Refused(EtcdpilotError):

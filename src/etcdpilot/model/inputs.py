@@ -38,7 +38,8 @@ PEM_FILE = InputKind(
 SECRET = InputKind(
     "a password or passphrase",
     64 * KIB,
-    "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --decrypt-with`",
+    "`password-file`, `sudo-password-file`, `--passphrase-file`, "
+    "`$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --decrypt-with`",
     hides_path=True,
 )
 HEARTBEAT = InputKind("the heartbeat URL", 64 * KIB, "`upkeep.heartbeat-file`", hides_path=True)

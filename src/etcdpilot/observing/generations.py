@@ -7,6 +7,7 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import HostFailed
@@ -41,7 +42,7 @@ async def read_generations(
 
     async def read(name: str) -> None:
         with suppress(HostFailed, TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with timeout_after_questions(seconds):
                 found[name] = await generation_on(name, wanted, hosts)
 
     if wanted.abilities.records_generation:
@@ -57,7 +58,7 @@ async def generation_on(name: str, wanted: ClusterSpec, hosts: ClusterHosts) -> 
             content.extend(piece)
 
     try:
-        async with asyncio.timeout(ANSWER_SECONDS):
+        async with timeout_after_questions(ANSWER_SECONDS):
             await host.fetch(generation_path(wanted, wanted.machine(name)), keep)
         generation: Generation = decode(Generation, json.loads(content))
     except (FileNotFoundError, ValueError, RecursionError):

@@ -18,6 +18,7 @@ from etcdpilot.releases.local_binaries import (
     LocalBinary,
     in_wheel,
     named,
+    release_of,
     require_trusted_programs,
     version_of,
 )
@@ -72,7 +73,7 @@ def replacement_directory(edit: BinaryEdit, architecture: str, glibc: Glibc | No
     from etcdpilot.releases.automatic import find_release
 
     if edit.folder and architecture == HERE:
-        given = named(edit.folder)
+        given = named(edit.folder, for_hosts=True)
         if not edit.release or str(given.version).split(".")[:2] == edit.release.split(".")[:2]:
             return given.directory
     elif PATTERN.fullmatch(edit.release):
@@ -96,16 +97,17 @@ def checked_directory(directory: Path, version: Version, architecture: str) -> P
     require_trusted(directory, "The directory of binaries", there=True)
     require_trusted_programs(directory)
     try:
-        return require_release(directory, version)
+        found = release_of(directory / "etcd", version)
     except SpecError as error:
         cannot_run_here = getattr(error.__cause__, "errno", None) == errno.ENOEXEC
         if architecture != HERE and cannot_run_here:
             return directory  # the host checks the version
         raise
+    return checked(LocalBinary(directory, found, str(directory)), version, str(directory))
 
 
 def require_release(directory: Path, version: Version) -> Path:
-    """The directory. Raises SpecError if it contains another release."""
+    """The directory. Raises SpecError unless its etcd runs here, and is this release."""
     binary = LocalBinary(directory, version_of(directory / "etcd"), str(directory))
     return checked(binary, version, str(directory))
 

@@ -22,7 +22,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.releases import local_binaries
-from etcdpilot.releases.local_binaries import BINARIES, HERE, PROGRAMS, cache_root, version_of
+from etcdpilot.releases.local_binaries import BINARIES, HERE, PROGRAMS, cache_root, release_of
 
 WHAT = "The cache of binaries"
 IN_THIS_PROCESS = threading.Lock()
@@ -117,11 +117,11 @@ def keep_programs(folder: Path, version: Version | None, architecture: str, orig
 
 
 def checked_version(binary: Path, version: Version | None, architecture: str) -> Version:
-    """Ask the program for its version. Raises SpecError if it is not the wanted one. Programs for
-    another architecture cannot run here: the host checks them before use."""
+    """Return the release of the program. Raises SpecError if it is not the wanted one. Programs for
+    another architecture are left to the host, which checks each before use."""
     if architecture != HERE and version is not None:
         return version
-    found = version_of(binary)
+    found = release_of(binary, version)
     if version not in (None, found):
         raise SpecError(
             f"etcd {version} was expected, but this is etcd {found}.",

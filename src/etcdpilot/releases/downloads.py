@@ -15,6 +15,7 @@ from typing import IO, Any
 from urllib.parse import urlsplit
 from urllib.request import Request, url2pathname
 
+from etcdpilot.etcd.outbound import open_url
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.progress import DownloadProgress, report
@@ -62,8 +63,7 @@ class Opener(urllib.request.HTTPRedirectHandler):
             return Path(self.address).open("rb")
         self.last = self.address
         request = Request(self.address, headers={"Range": f"bytes={start}-"} if start else {})
-        stream: IO[bytes] = urllib.request.build_opener(self).open(request, timeout=SECONDS)
-        return stream
+        return open_url(request, SECONDS, self)
 
     def redirect_request(
         self, req: Request, fp: IO[bytes], code: int, msg: str, headers: Any, newurl: str

@@ -58,7 +58,7 @@ def release_in(directory: str) -> Version:
     """Programs for another architecture are known by the name of their directory, as in
     `etcd-v3.4.45-linux-arm64`. The hosts check their release."""
     try:
-        return named(directory).version
+        return named(directory, for_hosts=True).version
     except SpecError as error:
         in_name = IN_NAME.search(Path(directory).name)
         if in_name is None or getattr(error.__cause__, "errno", None) != errno.ENOEXEC:

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from etcdpilot.files.environment import PROXIES, child_environment
+from etcdpilot.files.environment import child_environment
+from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
 Result = TypeVar("Result")

@@ -5,15 +5,13 @@ forever. No start timeout and no start limit, because a start can take long with
 a large log. The guard runs before every start.
 """
 
+from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.rendering.env_file import HEADER
 from etcdpilot.rendering.guard import guard_words
 from etcdpilot.rendering.options import Options, flag
 from etcdpilot.rendering.sandbox import Settings, sandbox
 from etcdpilot.rendering.unit_quoting import bare_path, command_word, glob_path, text
-
-# etcd would connect to its peers through these proxies.
-PROXIES = "HTTP_PROXY HTTPS_PROXY ALL_PROXY http_proxy https_proxy all_proxy"
 
 # Settings that `service.settings` may contain, but that belong to the [Unit] section.
 OF_THE_UNIT_SECTION = frozenset(
@@ -71,7 +69,7 @@ def service_section(member: MemberSpec, environment: Options, flags: Options) ->
         # The dash allows a missing file: the user need not create it.
         settings.append(("EnvironmentFile", f"-{glob_path(member.service.users_env_file)}"))
     settings += [
-        ("UnsetEnvironment", PROXIES),
+        ("UnsetEnvironment", " ".join(PROXIES)),  # etcd would call its peers through them
         ("ExecStartPre", guard_command(member)),
         ("ExecStart", start_command(member, flags)),
         ("Restart", "on-failure"),

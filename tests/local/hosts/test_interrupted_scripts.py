@@ -14,7 +14,6 @@ from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.data_restore import PREPARE
 from etcdpilot.hosts.install import FINISH, RECEIVE
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES
 from etcdpilot.hosts.uninstall import FREE, Installation
 from etcdpilot.hosts.write import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
 from etcdpilot.model.spec.files import FileToWrite
@@ -191,13 +190,3 @@ def test_a_repeated_takeover_keeps_the_original_and_destroy_puts_it_back(units: 
     )
     for _ in range(2):
         assert run(on(units, FREE), *installed.arguments) == "" and key.read_text() == "theirs"
-
-
-def test_directories_that_a_new_user_cannot_enter_are_found(tmp_path: Path) -> None:
-    closed, inner = tmp_path / "etcd", tmp_path / "etcd" / "open"
-    inner.mkdir(parents=True)
-    closed.chmod(0o750)
-    inner.chmod(0o755)
-    words = ["sh", "-c", CLOSED_DIRECTORIES, "sh", "new-user", f"{inner}/missing"]
-    printed = subprocess.run(words, capture_output=True, check=True, text=True).stdout.splitlines()
-    assert str(closed) in printed and str(inner) not in printed

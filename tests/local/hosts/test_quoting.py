@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.hosts.preopened_shell import BEGIN, WAITING_SHELL, script_line
+from etcdpilot.hosts.root_shell import ROOT_OUT, script_lines, waiting_command
 from etcdpilot.hosts.shell_words import command, quote
 from lab.support.extent import examples
 from tests.hosts.other_systems import TCSH
@@ -34,25 +34,26 @@ def words(line: str) -> list[str]:
     return os.fsdecode(done.stdout).split("\0")[:-1]
 
 
-@pytest.mark.parametrize(
-    "become_root",
-    [False, pytest.param(True, marks=pytest.mark.skipif(os.getuid() != 0, reason="needs root"))],
-)
-def test_special_characters_reach_a_remote_script_unchanged(become_root):
-    assert words(command(SCRIPT, *CORPUS, become_root=become_root)) == CORPUS
+def test_special_characters_reach_a_remote_script_unchanged():
+    assert words(command(SCRIPT, *CORPUS)) == CORPUS
 
 
 @NEEDS_ROOT
 @pytest.mark.parametrize("login_shell", ["sh", "bash", TCSH], ids=os.path.basename)
 def test_arguments_with_special_characters_reach_a_remote_script_unchanged(login_shell):
     shell = shutil.which(login_shell) or pytest.skip("this shell is not installed")
-    said = script_line(SCRIPT + "\ncat", *CORPUS) + b"its own\ninput\0"
+    said = script_lines(b"end", SCRIPT + "\ncat", *CORPUS) + b"its own\ninput\0"
     done = subprocess.run(
-        [shell, "-c", WAITING_SHELL], input=said, capture_output=True, check=True, timeout=20
+        [shell, "-c", waiting_command(with_password=False)],
+        input=said,
+        capture_output=True,
+        check=True,
+        timeout=20,
     )
-    assert os.fsdecode(done.stdout.partition(BEGIN)[2]).split("\0")[:-1] == [
+    assert os.fsdecode(done.stdout.partition(ROOT_OUT)[2]).split("\0") == [
         *CORPUS,
         "its own\ninput",
+        "end000",
     ]
 
 

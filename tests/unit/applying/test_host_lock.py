@@ -385,7 +385,7 @@ def sh(tmp_path: Path) -> Callable[..., LockState]:
         done = subprocess.run(
             ["sh", "-c", script, "sh", "prod", *arguments], capture_output=True, check=True
         )
-        return lock_state(done.stdout or b"free")
+        return lock_state(done.stdout or b"free", "a")
 
     return run
 

@@ -11,16 +11,13 @@ import pytest
 
 from etcdpilot.cli.check.hosts import as_text as hosts_text
 from etcdpilot.cli.check.perf import as_text as speed_text
+from etcdpilot.diagnosing.cluster_state import refusal_finding
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts.measurements import MEASURE, arguments, measured
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.reports.host_checks import (
-    HERE,
-    Firewall,
-    FirewallKind,
     HostCheck,
     HostReport,
     Link,
@@ -54,7 +51,6 @@ def test_suitable_hosts_have_no_findings():
         (replace(HOSTS[0], writes=(0.2,) * 100), "DISK-002 error"),
         (replace(HOSTS[0], machine=replace(MACHINE, free_bytes=GB)), "DATA-012 warning"),
         (replace(HOSTS[0], clock_ahead=90.0), "HOST-001 error"),
-        (replace(HOSTS[0], unresolved=("etcd-1.example.com",)), "HOST-012 error"),
     ],
 )
 def test_each_weakness_of_a_host_is_one_finding(host: HostCheck, finding: str):
@@ -69,42 +65,14 @@ def test_a_larger_load_needs_better_machines():
     assert rules(slower) == []
 
 
-def test_blocked_ports_slow_links_and_packet_loss_are_reported():
-    blocked = replace(LINKS[0], blocked=((2380, "no answer within 3 s"),))
-    assert rules(links=(blocked,)) == ["CLU-011 error etcd-0"]
+def test_slow_links_and_packet_loss_are_reported():
     assert rules(links=(replace(LINKS[0], round_trip=0.08),)) == ["CLU-019 warning cluster"]
     assert rules(links=(replace(LINKS[0], loss=0.2),)) == ["CLU-019 error etcd-0"]
 
 
-@pytest.mark.parametrize(
-    ("firewall", "commands"),
-    [
-        (None, []),
-        (Firewall(FirewallKind.UFW), ["ufw allow 2380/tcp"]),
-        (
-            Firewall(FirewallKind.FIREWALLD, "internal"),
-            [f"firewall-cmd --zone internal --add-port=2380/tcp{x}" for x in ("", " --permanent")],
-        ),
-    ],
-)
-def test_a_closed_port_is_one_finding_with_the_commands_of_its_firewall(firewall, commands):
-    hosts = (HOSTS[0], replace(HOSTS[1], firewall=firewall, peer_port=2380), HOSTS[2])
-    closed = replace(LINKS[0], blocked=((2380, "No route to host"),))
-    links = tuple(replace(closed, source=each) for each in (HERE, "etcd-0", "etcd-2"))
-    (finding,) = host_findings(hosts, links, (), Load.SMALL)
-    assert (finding.where, finding.severity) == ("etcd-1", Severity.ERROR)
-    assert [each.line() for each in Remedy(finding.remedy).commands] == commands
-    (finding,) = host_findings(hosts, links[:1], (), Load.SMALL)
-    assert finding.severity is Severity.WARNING
-
-
-def test_ports_that_could_not_be_checked_are_named():
-    assert rules(links=(replace(LINKS[0], ports_checked=False),)) == ["CLU-011 warning etcd-0"]
-
-
 def test_a_refusal_of_apply_is_among_the_findings():
     refusal = Refusal("There is an etcd on etcd-0.", "It was not built here.", "Remove it.", "I24")
-    (finding,) = host_findings(HOSTS, LINKS, (refusal,), Load.SMALL)
+    (finding,) = host_findings(HOSTS, LINKS, (refusal_finding(refusal),), Load.SMALL)
     assert (finding.rule, finding.severity) == ("I24", Severity.ERROR)
 
 
@@ -119,33 +87,29 @@ def test_a_report_with_findings_ends_by_saying_whether_the_hosts_pass():
         findings = host_findings(HOSTS, (link,), (), Load.SMALL)
         return hosts_text(HostReport(Load.SMALL, HOSTS, (link,), findings)).splitlines()[-1]
 
-    assert verdict(replace(LINKS[0], ports_checked=False)).startswith("! The hosts pass")
-    assert "do not pass" in verdict(replace(LINKS[0], blocked=((2380, "No route to host"),)))
+    assert verdict(replace(LINKS[0], round_trip=0.08)).startswith("! The hosts pass")
+    assert "do not pass" in verdict(replace(LINKS[0], loss=0.2))
 
 
 def test_the_report_says_once_what_several_hosts_share_and_keeps_what_differs():
     hosts = tuple(replace(host, writes=(0.02 + n / 100,) * 100) for n, host in enumerate(HOSTS))
-    closed = replace(LINKS[0], blocked=((2380, "No route to host"),))
-    links = (closed, replace(closed, target="etcd-2"))
-    findings = host_findings(hosts, links, (), Load.SMALL)
-    text = " ".join(hosts_text(HostReport(Load.SMALL, hosts, links, findings)).split())
-    assert text.count("DISK-002") == text.count("Give etcd an SSD") == 1
+    findings = host_findings(hosts, LINKS, (), Load.SMALL)
+    text = " ".join(hosts_text(HostReport(Load.SMALL, hosts, LINKS, findings)).split())
+    assert text.count("etcd-2 DISK-002") == text.count("Give etcd an SSD") == 1
     assert "etcd-2: The disk is slow: fsync p99 is above 40 ms" in text
-    assert "filter of the host of etcd-1" in text and "filter of the host of etcd-2" in text
 
 
 def test_measuring_a_disk_leaves_no_files(tmp_path: Path):
     data = tmp_path / "does" / "not" / "exist"
-    words = ["sh", "-c", MEASURE, "sh", *arguments(str(data), [], ["localhost", "no.invalid"])]
+    words = ["sh", "-c", MEASURE, "sh", *arguments(str(data), [])]
     found = measured(subprocess.run(words, capture_output=True, check=True).stdout)
     assert len(found.writes) > 10 and all(0 < each < 10 for each in found.writes)
-    assert found.unresolved == ("no.invalid",)
     assert list(tmp_path.iterdir()) == []
 
 
 def test_measuring_a_disk_leaves_no_files_if_the_connection_is_lost(tmp_path: Path):
     """A file in an empty data directory would look like data of somebody else."""
-    words = ["sh", "-c", MEASURE, "sh", *arguments(str(tmp_path), [], [])]
+    words = ["sh", "-c", MEASURE, "sh", *arguments(str(tmp_path), [])]
     with subprocess.Popen(words, stdout=subprocess.PIPE) as measuring:
         assert measuring.stdout is not None
         measuring.stdout.read(1)
@@ -184,9 +148,3 @@ def test_a_slow_cluster_is_reported_with_the_reasons():
     slow = replace(good, reached=100.0, put=Times((0.001, 0.6)))
     assert [problem.split()[0] for problem in slow.problems] == ["It", "The", "The"]
     assert "100 of 150 writes per second" in speed_text(slow, "small")
-
-
-def test_a_member_cannot_listen_on_the_public_address_of_a_host_behind_nat():
-    host = replace(HOSTS[0], addresses=("10.0.0.1",), listeners=("10.0.0.1", "0.0.0.0", "::1"))
-    assert rules(host) == []
-    assert rules(replace(host, listeners=("203.0.113.1",))) == ["HOST-014 error etcd-0"]

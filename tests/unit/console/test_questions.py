@@ -47,7 +47,7 @@ def test_a_mistyped_name_of_the_cluster_is_repeated(monkeypatch: pytest.MonkeyPa
 
 ASK_PASSPHRASE = """
 import asyncio, getpass, os
-from etcdpilot.workflows.context.prompts import ask_in_own_thread
+from etcdpilot.libs.prompts import ask_in_own_thread
 try:
     asyncio.run(ask_in_own_thread(lambda: getpass.getpass("Passphrase: ")))
 except KeyboardInterrupt:

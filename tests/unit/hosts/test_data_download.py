@@ -15,7 +15,6 @@ import pytest
 from etcdpilot.hosts.data_download import COPY, Unpacking
 from etcdpilot.hosts.local_copy import copy_here
 from etcdpilot.hosts.login import SshLogin
-from etcdpilot.hosts.preopened_shell import BEGIN
 from etcdpilot.hosts.shell import Shell
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT
 from etcdpilot.libs.wal.summary import read_log
@@ -74,14 +73,13 @@ def test_a_full_disk_of_this_machine_is_not_reported_as_a_lost_connection(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def read(size: int = 0) -> bytes:
-        return BEGIN + b"piece"
+        return b"piece"
 
     def full(piece: bytes) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     async def begin(script: str) -> Any:
-        stdin = SimpleNamespace(write_eof=lambda: None)
-        return SimpleNamespace(stdin=stdin, stdout=SimpleNamespace(read=read), close=lambda: None)
+        return SimpleNamespace(end_input=lambda: None, read=read, close=lambda: None)
 
     shell = Shell("etcd-1", SshLogin("10.0.0.1"))
     monkeypatch.setattr(shell, "_begin", begin)

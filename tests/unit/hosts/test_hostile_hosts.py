@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
@@ -26,7 +27,8 @@ from etcdpilot.hosts.connection_errors import unreachable
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.login import SshLogin
-from etcdpilot.hosts.shell import quoted, read_all
+from etcdpilot.hosts.login_failures import quoted
+from etcdpilot.hosts.running_script import read_all
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.answers import MemberStatus
@@ -233,7 +235,7 @@ class Endless:
 def test_endless_output_of_a_host_is_stopped() -> None:
     endless = Endless()
     with pytest.raises(OSError, match="more than 64 MiB"):
-        asyncio.run(read_all(endless))  # type: ignore[arg-type]
+        asyncio.run(read_all(partial(endless.read, 1 << 20)))
     assert endless.sent < 100 << 20
 
 

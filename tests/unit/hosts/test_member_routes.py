@@ -59,7 +59,7 @@ async def test_a_direct_route_needs_no_login_and_its_failure_is_not_hidden(route
     hosts = await routes_with([OPEN, REFUSED], "")
     assert hosts.login_to("a") is None
     await hosts.host("a")
-    await hosts.routes.try_all()
+    await hosts.routes.try_all(["a"])
     assert not hosts.routes.tunnels
 
 

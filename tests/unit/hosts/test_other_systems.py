@@ -6,7 +6,6 @@ import pytest
 
 from etcdpilot.hosts.processes import is_of, words_of
 from etcdpilot.hosts.route_hints import mentions_proxy
-from etcdpilot.hosts.shell import why_not_begun
 from etcdpilot.model.state.observation import Process
 
 FOLDER = "/Users/me/My Project/it's - new"
@@ -24,20 +23,6 @@ def test_a_member_in_a_folder_with_spaces_is_found_in_the_output_of_ps(words: li
     found = words_of(" ".join(words))
     assert found == words
     assert is_of(Process(1, found[0], tuple(found[1:]), ()), f"{FOLDER}/run.sh", f"{FOLDER}/data")
-
-
-@pytest.mark.parametrize(
-    ("printed", "advice"),
-    [
-        ("Welcome\nsudo: a password is required", "admin ALL=(ALL) NOPASSWD: ALL"),
-        ("sudo-rs: interactive authentication is required", "admin ALL=(ALL) NOPASSWD: ALL"),
-        ("sudo: interactive authentication is required", "admin ALL=(ALL) NOPASSWD: ALL"),
-        ("admin is not in the sudoers file.", "admin ALL=(ALL) NOPASSWD: ALL"),
-        ("sudo: sorry, you must have a tty to run sudo", "Defaults:admin !requiretty"),
-    ],
-)
-def test_each_refusal_of_sudo_gets_its_advice(printed: str, advice: str) -> None:
-    assert advice in str(why_not_begun(printed, "admin")[1])
 
 
 def test_a_jump_host_is_noticed_in_an_included_file(tmp_path, monkeypatch) -> None:

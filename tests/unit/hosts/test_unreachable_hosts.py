@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot.hosts.connection_errors import unreachable
 from etcdpilot.hosts.login import SshLogin
-from etcdpilot.hosts.preopened_shell import opened
+from etcdpilot.hosts.root_shell import new_session
 
 
 @pytest.mark.parametrize(
@@ -78,4 +78,5 @@ class EndedConnection:
 async def test_a_connection_that_ends_early_is_not_reported_as_a_bug(
     error: type[Exception],
 ) -> None:
-    assert await opened(EndedConnection(error)) is None  # type: ignore[arg-type]
+    with pytest.raises(asyncssh.ConnectionLost):
+        await new_session(EndedConnection(error), "true")

@@ -263,7 +263,7 @@ def test_repair_sends_only_a_binary_that_the_host_can_run(tmp_path, monkeypatch)
         (tmp_path / name / "etcd").write_bytes(content)
         builds.append(LocalBinary(tmp_path / name, Version(3, 5, 30), name))
     monkeypatch.setattr(automatic, "cached", lambda _: builds)
-    monkeypatch.setattr("etcdpilot.releases.binaries.named", lambda _: builds[0])
+    monkeypatch.setattr("etcdpilot.releases.binaries.named", lambda _, for_hosts: builds[0])
     assert replacement_for(BinaryEdit(Mock(), "etcd", "3.5.30"), HERE, (2, 31)) == b"static"
     with pytest.raises(SpecError, match=r"needs glibc 2\.34"):
         replacement_for(BinaryEdit(Mock(), "etcd", "3.5.30", "package"), HERE, (2, 31))

@@ -9,15 +9,16 @@ from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import data_files, v2_store
+from etcdpilot.hosts.conditions import CONDITIONS
 from etcdpilot.hosts.connection_errors import unreachable
 from etcdpilot.hosts.data_start import DATA_START
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
-from etcdpilot.hosts.measurements import FIREWALL
+from etcdpilot.hosts.measurements import FIREWALL, LISTEN
 from etcdpilot.hosts.remote_machine import LINK, PROCESS, SEND
 from etcdpilot.hosts.script_output import END
-from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES, TRY_SERVICE
+from etcdpilot.hosts.service_trial import TRY_SERVICE
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.hosts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
@@ -117,6 +118,8 @@ class MemoryHost:
         if script == KNOCK:
             listener = self.network.listener(arguments[0], int(arguments[1]), from_host=True)
             return b"open" if listener else b"closed"
+        if script == CONDITIONS:
+            return b"unit\0yes\0" + END if self.machine.unit(arguments[0]) else END
         if script == SEND:
             return sent_files(self.machine, *arguments)
         if script == ASK_RELEASE:
@@ -127,7 +130,7 @@ class MemoryHost:
             REPLACED_UNIT_FILES: b"",
             TRY_SERVICE: b"",
             KEY_MODES: b"",
-            CLOSED_DIRECTORIES: b"",
+            FIREWALL: b"",
             KEEP_ORIGINALS: b"",
             GLANCE: b"",
             DATA_START: disk.said(("searched", "")),  # no WAL is simulated that began empty
@@ -144,7 +147,19 @@ class MemoryHost:
     def hold(self, doing, script, *arguments):
         if script == IN_PLACE_OF_UNIT:
             return stand_in(self, *arguments)
+        if script == LISTEN:
+            return self.listening(map(int, arguments))
         return self.trial(*arguments)
+
+    @asynccontextmanager
+    async def listening(self, ports):
+        """The listener that shows whether a firewall blocks these ports."""
+        machine = self.machine
+        machine.held_ports = frozenset(ports)
+        try:
+            yield
+        finally:
+            machine.held_ports = frozenset()
 
     @asynccontextmanager
     async def trial(self, beside, etcd, *flags):
@@ -164,7 +179,10 @@ class MemoryHost:
 
     async def why_it_does_not_reach(self, host, port, seconds):
         await self.open()
-        return "" if self.network.listener(host, port, from_host=True) else "Connection refused"
+        is_open = self.network.is_held(host, port) or self.network.listener(
+            host, port, from_host=True
+        )
+        return "" if is_open else "Connection refused"
 
     # ---- looking ----
 
@@ -370,24 +388,24 @@ class MemoryHost:
     async def acquire(self, lock, *, take_over=True):
         machine, self.lock = self.machine, lock
         if name := superseded_by(machine, lock):
-            return lock_state(f"superseded\n{name}".encode())
+            return lock_state(f"superseded\n{name}".encode(), self.name)
         owner, renewed, _ = machine.locks.get(lock.cluster, (lock.owner, 0, ""))
         answer = "ours"
         if owner != lock.owner:
             if not take_over or self.world.seconds - renewed < STALE_SECONDS:
-                return lock_state(f"held\n{self.holder(lock)}".encode())
+                return lock_state(f"held\n{self.holder(lock)}".encode(), self.name)
             answer = f"took\n{self.holder(lock)}"
         machine.locks[lock.cluster] = lock.owner, self.world.seconds, ""
-        return lock_state(answer.encode())
+        return lock_state(answer.encode(), self.name)
 
     async def renew(self, lock):
         locks = self.machine.locks
         if lock.cluster not in locks:
-            return lock_state(b"free")
+            return lock_state(b"free", self.name)
         if locks[lock.cluster][0] != lock.owner:
-            return lock_state(f"held\n{self.holder(lock)}".encode())
+            return lock_state(f"held\n{self.holder(lock)}".encode(), self.name)
         locks[lock.cluster] = lock.owner, self.world.seconds, lock.arguments[2]
-        return lock_state(b"ours")
+        return lock_state(b"ours", self.name)
 
     async def release(self, lock):
         locks, self.lock = self.machine.locks, None

@@ -154,6 +154,7 @@ class Machine:
     services: dict[str, Service] = field(default_factory=dict)
     locks: dict[str, tuple[str, float, str]] = field(default_factory=dict)  # owner, renewed, step
     trial: Process | None = None  # a temporary etcd
+    held_ports: frozenset[int] = frozenset()  # by a listener that only accepts connections
 
     @property
     def is_reachable(self):

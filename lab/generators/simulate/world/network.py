@@ -53,6 +53,10 @@ class Network:
                     return Listener(process, scheme, prefix)
         return None
 
+    def is_held(self, host, port):
+        machine = self.world.machine_at(host)
+        return machine is not None and machine.is_on and port in machine.held_ports
+
     def meet(self, scheme, host, port, party, name=""):
         """The outcome of a connection, and the listener."""
         listener = self.listener(host, port)
@@ -93,7 +97,7 @@ class Network:
     async def open_connection(self, host, port, *, ssl=None, **_):
         """Certificates are not checked here."""
         listener, machine = self.listener(host, port), self.world.machines.get(host)
-        if port == SSH_PORT and machine is not None and machine.is_reachable:
+        if (port == SSH_PORT or self.is_held(host, port)) and machine and machine.is_reachable:
             return None, Socket(None, None, is_encrypted=True)
         if listener is None:
             raise ConnectionRefusedError(111, "Connection refused")

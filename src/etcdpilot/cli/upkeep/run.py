@@ -17,6 +17,7 @@ from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.cluster_selection import find_default
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.files.environment import IS_TIMER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.maintenance import Task, TaskResult
@@ -71,6 +72,7 @@ def run(
     doctor        look for everything else that is wrong
     notify        send messages, if the cluster file says how
     """
+    IS_TIMER.set(scheduled)
     if checking:
         check(call, call.select_cluster(needs_hosts=False), scheduled=scheduled)
     if testing:

@@ -25,13 +25,13 @@ from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.restores import tasks_after_restore
 from etcdpilot.features.dashboard.repair_log import Entry, Message, RepairLog, Restored, StepResult
+from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import rendered
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
 from etcdpilot.workflows.backup.restore import completed_restore
-from etcdpilot.workflows.context.prompts import ask_in_own_thread
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop

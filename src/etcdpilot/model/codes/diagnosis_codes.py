@@ -95,7 +95,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "CLU-011": Explanation(
         "Members cannot reach each other, or a firewall blocks a port",
-        "Both members run and pass their health checks, but cannot connect to each other. Or only a "
+        "Two members, or their hosts before a first start, cannot connect to each other. Or only a "
         "member's own host reaches its client port, and no client on another host is connected.",
         "In a cluster of three members, the cluster stops if the third one fails.",
         "Check the firewall between the two hosts (port 2380), their peer certificates with `etcdpilot pki status`, "
@@ -427,6 +427,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "The host has etcd-server of Debian or Ubuntu, installed or only removed, and the data is in /var/lib/etcd.",
         "A purge deletes that directory. On all hosts at once, it leaves only the backups.",
         "Delete the package's scripts prerm and postrm, and hold the package.",
+    ),
+    "HOST-016": Explanation(
+        "A directory of a host does not suit its member",
+        "The service's user cannot enter it, root cannot write to it, it is full, or it is mounted with noexec.",
+        "etcd could not be installed or started, so `apply` changes nothing.",
+        "Correct the mode or the mount, or choose other directories below `hosts.paths`.",
     ),
     "BAK-001": Explanation(
         "There is no recent backup",

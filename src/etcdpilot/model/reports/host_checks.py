@@ -1,4 +1,4 @@
-"""What `check hosts` measures on the machines that are to run a cluster."""
+"""What is checked and measured on the machines that are to run a cluster."""
 
 import math
 from collections.abc import Sequence
@@ -15,6 +15,9 @@ HERE = "this machine"
 class FirewallKind(Enum):
     FIREWALLD = "firewalld"
     UFW = "ufw"
+    IPTABLES = "iptables"
+    IP6TABLES = "ip6tables"
+    NFTABLES = "nftables"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +26,7 @@ class Firewall:
 
     kind: FirewallKind
     zone: str = ""
+    chains: tuple[str, ...] = ()  # of nftables that drop or reject, such as `inet filter input`
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,23 +40,35 @@ class Link:
     round_trip: float | None = None  # seconds, on average
     loss: float | None = None  # share of packets without an answer
     blocked: tuple[tuple[int, str], ...] = ()
-    ports_checked: bool = True  # False: the sshd of `source` forwards no connections
+    ports_checked: bool = True  # False: the host of `source` could not try them
+
+
+@dataclass(frozen=True, slots=True)
+class HostConditions:
+    """What decides whether a member can start on a host. What is not known is empty."""
+
+    name: str
+    has_unit: bool = False
+    unresolved: tuple[str, ...] = ()  # names of members that it finds no address for
+    addresses: tuple[str, ...] = ()  # on which programs can listen
+    listeners: tuple[str, ...] = ()  # the hosts in the listen URLs of its member
+    user: str = ""  # of the service
+    closed: tuple[str, ...] = ()  # directories that this user cannot enter
+    read_only: tuple[str, ...] = ()  # directories that root would have to write to
+    noexec: str = ""  # the directory for the binaries, if no program can run from it
+    room_for_binaries: int | None = None  # in bytes, unless etcd is installed already
 
 
 @dataclass(frozen=True, slots=True)
 class HostCheck:
-    """One host. `writes`: how long each synced write to the disk of its data directory took, in
-    seconds; empty if it could not be measured."""
+    """The measurements of one host. `writes`: how long each synced write to the disk of its data
+    directory took, in seconds; empty if it could not be measured."""
 
     name: str
     machine: Machine
     clock_ahead: float  # seconds, compared with this machine
     writes: tuple[float, ...] = ()
-    unresolved: tuple[str, ...] = ()  # names of members that it finds no address for
     firewall: Firewall | None = None
-    peer_port: int = 0
-    addresses: tuple[str, ...] = ()  # of its interfaces
-    listeners: tuple[str, ...] = ()  # the hosts in the listen URLs of its member
 
 
 @dataclass(frozen=True, slots=True)

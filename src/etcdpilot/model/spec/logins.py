@@ -22,6 +22,7 @@ class Ssh:
     identity: str
     host_keys: HostKeys
     jump: str
+    sudo_password_file: str = ""  # on this machine
 
 
 @dataclass(frozen=True, slots=True)

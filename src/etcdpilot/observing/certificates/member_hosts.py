@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -38,7 +39,7 @@ async def look_at_hosts(
             with suppress(HostFailed):
                 await hosts.reach(name)
         try:
-            async with asyncio.timeout(within):
+            async with timeout_after_questions(within):
                 host = await look(wanted, name, (*files[name], *texts), hosts)
         except TimeoutError:
             why = f"{'Kubernetes' if asks_api else 'it'} did not answer within {within:.0f} s"

@@ -21,10 +21,13 @@ NEEDING = Trait.INSTALLS | Trait.STARTS | Trait.RESTARTS
 
 def system_refusals(inputs: PlanningInput, steps: Collection[Step]) -> Iterator[Refusal]:
     """Refuse steps on hosts with too old a systemd, missing tools, or a read-only install path."""
-    changed = hosts_with_trait(steps, NEEDING)
-    installs = hosts_changed_by(steps, InstallBinaries)
-    yield from unfit_system_refusals(inputs, changed)
-    for place, names in grouped(inputs, installs, lambda machine: machine.read_only):
+    yield from unfit_system_refusals(inputs, hosts_with_trait(steps, NEEDING))
+    yield from read_only_refusals(inputs, hosts_changed_by(steps, InstallBinaries))
+
+
+def read_only_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterator[Refusal]:
+    """Refuse these members' hosts if etcd cannot be installed there."""
+    for place, names in grouped(inputs, members, lambda machine: machine.read_only):
         yield Refusal(
             f"etcd cannot be installed on {listed(names)}: {place} is read-only.",
             "The links to etcd's binaries are in `paths.bin`, and the binaries in `libexec` beside it.",

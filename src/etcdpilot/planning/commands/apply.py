@@ -28,6 +28,7 @@ from etcdpilot.planning.checks.given import (
 from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
 from etcdpilot.planning.checks.scattered import new_address_refusals
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
+from etcdpilot.planning.checks.systems import read_only_refusals, unfit_system_refusals
 from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands import up
 from etcdpilot.planning.commands.space import disarm_steps
@@ -100,7 +101,7 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
     on_members = member_steps(inputs)
     steps = with_dependent_steps(inputs, on_members)
     if unreachable := missing_host_refusals(inputs):
-        return plan_of(inputs, refusals=unreachable)
+        return plan_of(inputs, refusals=(*unreachable, *new_system_refusals(inputs)))
     refusals = last_refusals(inputs, steps, waived)
     opt_outs = up.opt_outs_of_a_move(inputs)
     planned = plan_of(inputs, steps, refusals, warnings(inputs, steps), without=opt_outs)
@@ -138,6 +139,8 @@ def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | Non
         refusals += new_cluster.room_refusals(inputs.wanted, inputs.observed)
     if not refusals:
         return None
+    if not formed:  # the user can then correct all hosts at once
+        refusals += (*missing_host_refusals(inputs), *new_system_refusals(inputs))
     refused = plan_of(inputs, refusals=refusals)
     return refused if member_refusals else repair_first(refused, inputs)
 
@@ -191,6 +194,13 @@ def missing_host_refusals(inputs: PlanningInput) -> tuple[Refusal, ...]:
     if inputs.has_formed and inputs.observed.reachable:
         return ()
     return tuple(unreachable_refusals(inputs.wanted.names, inputs.observed))
+
+
+def new_system_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse the unfit systems of a new cluster, for a plan that is refused before it has steps."""
+    if not inputs.has_formed:
+        yield from unfit_system_refusals(inputs, inputs.wanted.names)
+        yield from read_only_refusals(inputs, inputs.wanted.names)
 
 
 def with_differences(planned: Plan, inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:

@@ -283,13 +283,15 @@ async def etcd_of(wanted: ClusterSpec | None) -> str | None:
     if wanted.abilities.runs_binaries_in_place:
         return f"{wanted.members[0].paths.bin}/etcd"
     from etcdpilot.releases.binaries import provide
-    from etcdpilot.releases.local_binaries import HERE
+    from etcdpilot.releases.local_binaries import HERE, require_exec_mount
 
     if platform.system() != "Linux":
         return None  # the binaries of the hosts do not run here
     if wanted.version.line < OLDEST_LINE and isinstance(wanted.source, Automatic):
         return None  # most of these releases cannot be downloaded and verified
-    return str(await provide(wanted.source, str(wanted.version), HERE) / "etcd")
+    binary = await provide(wanted.source, str(wanted.version), HERE) / "etcd"
+    require_exec_mount(binary)
+    return str(binary)
 
 
 async def take_backup(

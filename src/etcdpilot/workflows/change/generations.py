@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import HostFailed, LockLost, SpecError
 from etcdpilot.model.next_step import RESTORES
@@ -276,7 +277,7 @@ async def publish(
         """Write the generation file to one member's host, and return whether that worked."""
         file = FileToWrite(path, 0o600, "root", content)
         with suppress(HostFailed, LockLost, TimeoutError):  # each step checks the lock itself
-            async with asyncio.timeout(ANSWER_SECONDS):
+            async with timeout_after_questions(ANSWER_SECONDS):
                 await (await hosts.host(name)).write((file,), user="")
             return True
         return False

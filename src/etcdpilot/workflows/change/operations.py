@@ -72,7 +72,7 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
     """
     from etcdpilot.applying.ca_signer import unlock
     from etcdpilot.applying.versions import fetch_programs
-    from etcdpilot.workflows.context.prompts import ask_in_own_thread
+    from etcdpilot.libs.prompts import ask_in_own_thread
 
     await ask_in_own_thread(lambda: unlock(agreed, context.wanted, context.state))
     await fetch_programs(agreed, context.wanted, context.hosts)

@@ -146,6 +146,10 @@ async def plan_if_allowed(
         plan = await with_trial_checked(plan, context)
     elif plan.steps:
         plan = await with_live_checks(plan, context, change)
+    if context.wanted.abilities.uses_ssh and not is_trial and not plan.changes_nothing:
+        from etcdpilot.workflows.change.preconditions import with_preconditions
+
+        plan = await with_preconditions(plan, context)
     if context.wanted.has_hosts:
         return plan
     return without_hosts(plan, manager_of(context.installed))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.members.member_status import former_cluster_at
 from etcdpilot.workflows.context.machines import left_machines
@@ -60,7 +61,7 @@ async def look_at_old_hosts(
             return None
         marker = FileSpec(machine.paths.marker, 0o600, "root", Text(""))
         try:
-            async with asyncio.timeout(HOST_SECONDS):
+            async with timeout_after_questions(HOST_SECONDS):
                 host = await look(wanted, machine.name, (marker,), context.hosts)
         except TimeoutError:
             return None

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.glance import at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
@@ -98,7 +99,7 @@ async def with_host_checks(names: list[str], status: Status, context: ClusterCon
     async def host_of(name: str) -> Known[HostObservation] | Unknown:
         """Observe one member's host, with a timeout."""
         try:
-            async with asyncio.timeout(HOST_SECONDS):
+            async with timeout_after_questions(HOST_SECONDS):
                 return await look(context.wanted, name, (), context.hosts)
         except TimeoutError:
             return Unknown("it did not answer in time")

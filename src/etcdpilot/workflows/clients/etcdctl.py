@@ -8,7 +8,8 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import NoReturn
 
-from etcdpilot.files.environment import ETCD_PREFIXES, PROXIES, child_environment
+from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
+from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT, V2Store

@@ -16,6 +16,7 @@ from etcdpilot.backups.verification import manifest_beside, snapshot_at
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
@@ -117,11 +118,11 @@ async def impatient_shell(site: CopySite) -> AsyncIterator[RunScript]:
     """Yield the shell of a site. Raise HostFailed as soon as it stays silent for too long."""
     seconds = scaled(site.access.seconds)
     try:
-        async with AsyncExitStack() as stack, asyncio.timeout(seconds) as limit:
+        async with AsyncExitStack() as stack, timeout_after_questions(seconds) as restart:
             run = await stack.enter_async_context(site.shell())
 
             async def watched(doing: str, script: str, *arguments: str) -> bytes:
-                limit.reschedule(asyncio.get_running_loop().time() + seconds)
+                restart()
                 return await run(doing, script, *arguments)
 
             yield watched

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs import pem
+from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import (
@@ -92,7 +93,7 @@ async def read_consumer_certificate(consumer: ConsumerSpec) -> UsedCertificate |
     from etcdpilot.observing.certificates.consumer_certificates import of_listed_consumer
 
     try:
-        async with asyncio.timeout(CONSUMER_SECONDS):
+        async with timeout_after_questions(CONSUMER_SECONDS):
             return await of_listed_consumer(consumer)
     except TimeoutError:
         return Unknown("it did not answer in time")

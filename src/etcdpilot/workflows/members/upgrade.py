@@ -205,7 +205,11 @@ def complete_release(text: str, wanted: ClusterSpec, shelf: Shelf) -> str:
             remedy=Remedy("These are the newest releases:", *newest),
         )
     if shelf.given:
-        there = shelf.newest(found.line) if shelf.releases else named(shelf.given[0]).version
+        there = (
+            shelf.newest(found.line)
+            if shelf.releases
+            else named(shelf.given[0], for_hosts=True).version
+        )
         if there is not None and there.line == found.line:
             return str(there)
     if wanted.version is not None and wanted.version.line == found.line:

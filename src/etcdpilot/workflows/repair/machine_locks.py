@@ -26,7 +26,7 @@ class MachineLocks:
     async def acquire(self, machine: MachineAccess) -> None:
         """Take the lock on one host, or raise Busy if another repair has it."""
         output = await machine.run("taking the lock", ACQUIRE, NAME, self.owner, str(STALE_SECONDS))
-        state = lock_state(output)
+        state = lock_state(output, machine.name)
         if isinstance(state, HeldBy):
             what = f"Another repair is working on {machine.name}: {state.holder.owner}."
             raise Busy(what, remedy="Wait until it has ended, then run this command again.")
@@ -39,7 +39,7 @@ class MachineLocks:
         """
         for machine in self.held:
             output = await machine.run("renewing the lock", RENEW, NAME, self.owner, "")
-            if not isinstance(lock_state(output), Ours):
+            if not isinstance(lock_state(output, machine.name), Ours):
                 remedy = "Run the same command again: it continues from the current state."
                 raise LockLost(f"The lock on {machine.name} was lost.", remedy=remedy)
 

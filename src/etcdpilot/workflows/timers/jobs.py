@@ -7,7 +7,9 @@ import zlib
 from dataclasses import replace
 from pathlib import Path
 
+from etcdpilot.files.environment import NETWORK_SETTINGS, may_be_secret
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
+from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backups import DAILY, plain_schedule
@@ -74,7 +76,7 @@ def require_login_program(chosen: SelectedCluster) -> None:
 
 
 def cron_text(chosen: SelectedCluster, job: Job) -> str:
-    """With the settings of the store that are in the environment now."""
+    """With the settings of the store and the network that are in the environment now."""
     require_login_program(chosen)
     variables = store_variables(chosen.wanted, os.environ)
     if secret := next((name for name in variables if is_secret(name)), ""):
@@ -82,6 +84,13 @@ def cron_text(chosen: SelectedCluster, job: Job) -> str:
             "A crontab entry cannot hold credentials.",
             why=f"{secret} is set here, and cron would not have it.",
             remedy="Put them into a file with mode 0600 and name it in the cluster file as `credentials-file`, beside `store`.",
+        )
+    variables |= {name: os.environ[name] for name in NETWORK_SETTINGS if os.environ.get(name)}
+    if proxy := next((x for x in PROXIES if may_be_secret(x, variables.get(x, ""))), ""):
+        raise SpecError(
+            "A crontab entry cannot hold credentials.",
+            why=f"{proxy} contains a login, which other users would see among the arguments.",
+            remedy="Unset it for this command, and set it at the top of the crontab.",
         )
     if variables:
         settings = (f"{name}={value}" for name, value in variables.items())

@@ -15,7 +15,12 @@ from subprocess import CompletedProcess
 from etcdpilot import __version__
 from etcdpilot.applying.client_files import make_directory_for
 from etcdpilot.files.atomic_writes import find_owner, write_private
-from etcdpilot.files.environment import OWN_PASSPHRASES, child_environment
+from etcdpilot.files.environment import (
+    NETWORK_SETTINGS,
+    OWN_PASSPHRASES,
+    SUDO_PASSWORD_FILE,
+    child_environment,
+)
 from etcdpilot.files.permissions import is_trusted, user_name
 from etcdpilot.files.sudo import existing_part
 from etcdpilot.libs.durable_files import make_directory, sync
@@ -42,9 +47,8 @@ SETTINGS = (
     "ETCDPILOT_CA_PASSPHRASE_FILE",
     "ETCDPILOT_PROBE_SCALE",
     "ETCDPILOT_SAFE_DIRECTORIES",
-    "HTTPS_PROXY",
-    "NO_PROXY",
-    "SSL_CERT_FILE",
+    SUDO_PASSWORD_FILE,
+    *NETWORK_SETTINGS,
 )
 
 

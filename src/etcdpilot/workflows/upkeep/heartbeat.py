@@ -10,6 +10,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from etcdpilot import __version__
+from etcdpilot.etcd.outbound import open_url
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
@@ -17,10 +18,13 @@ from etcdpilot.model.inputs import HEARTBEAT
 
 SECONDS = 10
 PAUSES = (0, 1, 4)  # before each try
+BODY = 256  # bytes that are read
+# With status 200, Healthchecks answers `OK (not found)` or `OK (rate limited)`, and others JSON.
+IGNORED = re.compile(rb'\s*(?:OK \((not found)?|\{\s*"ok"\s*:\s*false)')
 
 
 async def send_heartbeat(file: str) -> None:
-    """Request the URL in this file. SpecError if all tries fail."""
+    """Request the URL in this file. SpecError if all tries fail, or the service ignores it."""
     url = read_url(file)
     for pause in PAUSES:
         await asyncio.sleep(pause)
@@ -61,7 +65,11 @@ def request_url(url: str) -> None:
     if login:
         pair = unquote(f"{parts.username}:{parts.password or ''}").encode()
         request.add_unredirected_header("Authorization", f"Basic {b64encode(pair).decode()}")
-    urllib.request.build_opener().open(request, timeout=SECONDS).close()
+    with open_url(request, SECONDS) as answer:
+        body = answer.read(BODY)
+    if ignored := IGNORED.match(body):
+        reason = "does not know this check" if ignored[1] else "has not recorded it"
+        raise SpecError("The heartbeat was ignored.", why=f"The service {reason}.")
 
 
 def reason_of(error: Exception) -> str:

@@ -1,0 +1,142 @@
+"""Checks the hosts of new members before anything is installed, and names all problems at once.
+
+`check hosts` runs the same checks, and adds measurements. What the observation of a host shows
+already, such as missing tools or a port in use, is refused by the planner.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing import preconditions
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.code_names import NEEDED_HOST_UNREACHABLE
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.finding_groups import folded, merged
+from etcdpilot.model.reports.host_checks import HERE, HostConditions, Link
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
+from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.observing import new_hosts
+from etcdpilot.observing.names import host_of
+from etcdpilot.observing.probes import open_ports
+from etcdpilot.platforms.registry import platform_of
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedHosts:
+    findings: tuple[Finding, ...]
+    links: tuple[Link, ...]
+
+
+async def check_preconditions(
+    new: Sequence[MemberSpec],
+    peers: Sequence[MemberSpec],
+    context: ClusterContext,
+    conditions: Sequence[HostConditions],
+    *,
+    from_here: bool = False,
+) -> CheckedHosts:
+    """Probe the ports between the `new` members and their `peers`, and judge all that is known.
+
+    `from_here` adds the peer ports as this machine sees them, which only diagnoses need.
+    """
+    hosts, names = context.hosts, [member.name for member in new]
+    async with new_hosts.listening((*new, *peers), conditions, hosts) as accepting:
+        links, _ = await asyncio.gather(
+            new_hosts.probe_links(new, peers, accepting, hosts), hosts.routes.try_all(names)
+        )
+        tunnels = [each for each in hosts.routes.needed if each.member in names]
+        routed = {each.member for each in tunnels}
+        direct = [member for member in new if from_here and member.name not in routed]
+        links += tuple(await asyncio.gather(*(link_from_here(x, accepting) for x in direct)))
+    firewalls = await new_hosts.read_firewalls(links, hosts)
+    peer_ports = {each.name: open_ports.peer_port(each) for each in (*new, *peers)}
+    findings = preconditions.findings(conditions, links, firewalls, peer_ports, tunnels)
+    return CheckedHosts(findings, links)
+
+
+async def link_from_here(target: MemberSpec, accepting: new_hosts.Accepting) -> Link:
+    ports = await open_ports.probed(open_ports.from_here, target, accepting)
+    return Link(HERE, target.name, host_of(target), blocked=ports.blocked)
+
+
+async def with_preconditions(plan: Plan, context: ClusterContext) -> Plan:
+    """Refuse the plan if a host could not run its new member, or could not enter its directories.
+
+    Only members that are new, or that vote and stay, count as peers.
+    """
+    wanted = context.wanted
+    if wanted.abilities.follows_manager:
+        return plan
+    steps = [each.step for each in plan.steps]
+    joining = joining_members(plan, context)
+    restored = affected(steps, DataEffect.RESTORES)
+    examined = joining | restored | with_new_unit(steps, wanted)
+    if not examined:
+        return plan
+
+    voting = [x for x in wanted.members if plan.start.state_of(x.name) is MemberState.VOTING]
+    named = [x for x in wanted.members if x.name in joining | restored or x in voting]
+    members = [each for each in wanted.members if each.name in examined]
+    conditions = await new_hosts.read_conditions(members, named, context.hosts)
+    joining |= {each.name for each in conditions if each.name in restored and not each.has_unit}
+    of_new = [each for each in conditions if each.name in joining]
+    findings = preconditions.of_directories([x for x in conditions if x.name not in joining])
+    if of_new:
+        new = [each for each in members if any(x.name == each.name for x in of_new)]
+        peers = [each for each in voting if each.name not in joining]
+        findings += (await check_preconditions(new, peers, context, of_new)).findings
+
+    refusals, warnings = list(plan.refusals), list(plan.warnings)
+    for group in folded(findings):
+        refusal = as_refusal(group.alike, joining)
+        if group.alike[0].severity.is_bad:
+            refusals.append(refusal)
+        else:
+            warnings.append(Remedy(f"{refusal.what} {refusal.why}", refusal.remedy))
+    return replace(plan, refusals=tuple(refusals), warnings=tuple(warnings))
+
+
+def joining_members(plan: Plan, context: ClusterContext) -> set[str]:
+    """Name the members that start for the first time, or would if no host had been refused."""
+    steps, names = [each.step for each in plan.steps], set(context.wanted.names)
+    refused = {name for each in plan.refusals for name in each.members}
+    if context.identity.formed:
+        absent = {x for x in names if plan.start.state_of(x) is MemberState.ABSENT}
+        if not steps and plan.start.states and refused & absent:
+            return absent
+        return names & affected(steps, DataEffect.ADMITS)
+    if not steps and (refused or any(x.code == NEEDED_HOST_UNREACHABLE for x in plan.refusals)):
+        return names
+    return names & hosts_with_trait(steps, Trait.STARTS)
+
+
+def with_new_unit(steps: Sequence[Step], wanted: ClusterSpec) -> set[str]:
+    """Name the members whose unit these steps write."""
+    names = set()
+    for step in steps:
+        if not isinstance(step, WriteFiles):
+            continue
+        for name, files in step.files:
+            unit = platform_of(wanted).unit_file(wanted.machine(name))
+            if any(file.path == unit for file in files):
+                names.add(name)
+    return names & wanted.names
+
+
+def as_refusal(alike: Sequence[Finding], joining: set[str]) -> Refusal:
+    """Say once what is wrong on several hosts, with each distinct remedy."""
+    finding = merged(alike)
+    what = finding.what if "\n" in finding.what else f"{finding.where}: {finding.what}"
+    remedy = Remedy(*dict.fromkeys(each.remedy for each in alike))
+    members = joining.intersection(each.where for each in alike) or joining
+    return Refusal(what, finding.why, remedy, finding.rule, members=tuple(sorted(members)))
