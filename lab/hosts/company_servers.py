@@ -40,7 +40,7 @@ END
 """
 DROP, REJECT = "drop", "reject with icmpx admin-prohibited"
 FIREWALLS = {
-    "firewalld": "systemctl daemon-reload; systemctl start firewalld; firewall-cmd --state",
+    "firewalld": "systemctl daemon-reload; systemctl restart dbus; systemctl start firewalld; firewall-cmd --state",
     "ufw": "ufw allow 22/tcp && ufw --force enable",
     "iptables": "iptables -A INPUT -p tcp ! -i lo --dport 2379:2380 -j REJECT",
 }
@@ -61,7 +61,8 @@ def harden(hosts: Iterable[Host]) -> None:
 
 def close_with_nftables(host: Host, verdict: str = REJECT) -> None:
     """Admit only SSH. Call it within `own_firewalls`."""
-    install_packages(host, "nftables")
+    if not (host.root / "usr/sbin/nft").exists():
+        install_packages(host, "nftables")
     host.run(NFTABLES.format(verdict=verdict))
 
 

@@ -16,6 +16,7 @@ from lab.hosts.company_servers import (
     run_printed_commands,
 )
 from lab.hosts.host import Host
+from lab.hosts.host_packages import install_packages
 from lab.hosts.installations.own_cluster import Site, bring_programs
 from lab.hosts.perimeter import only_ssh
 from lab.support.etcd_versions import Etcd, all_versions
@@ -68,6 +69,8 @@ def live_through_all_stages(reader: Reader, ledger: Ledger) -> None:
 def prepare_empty_hosts(lab: Lab, folder: Path) -> tuple[Reader, Ledger]:
     """Boot three hosts and three spare ones. Files of this machine stand in for downloads."""
     lab.clean(6)
+    for host in lab.hosts[:3]:
+        install_packages(host, "nftables")  # dpkg needs the tar that goes next
     make_unusual(lab.hosts)
     harden(lab.hosts)
     bring_programs(lab.hosts[3:], next_release())

@@ -32,6 +32,12 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
             names = [member.name for member in cluster.wanted.members]
             logins = (proof(ProofOf.LOG_IN, name, context.hosts.reach(name)) for name in names)
             found += await asyncio.gather(*logins)
+            reached = [name for name in names if name not in context.hosts.not_reached]
+            as_root = (
+                proof("become root on the host", name, run_as_root(name, context))
+                for name in reached
+            )
+            found += await asyncio.gather(*as_root)
         found.append(await proof("ask the members", "", choose_source(context.connection)))
         if cluster.wanted.has_hosts:
             where = "in Kubernetes" if cluster.wanted.pods else "on its hosts"
@@ -49,6 +55,11 @@ async def proof(what: str, where: str, trying: Awaitable[object]) -> Proof:
     except EtcdpilotError as error:
         return Proof(what, where, False, error.whole)
     return Proof(what, where, True)
+
+
+async def run_as_root(name: str, context: ClusterContext) -> None:
+    """Run some script on the host. It needs sudo, and so its password, which a login does not."""
+    await (await context.hosts.host(name)).architecture()
 
 
 async def plan(context: ClusterContext) -> None:
