@@ -26,9 +26,15 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import methods
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import POD, SECRET, KubeObject
+from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, KubeObject
 from etcdpilot.libs.identifiers import cluster_id, member_id
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, PodsSpec, secret_name
+from etcdpilot.model.spec.pods import (
+    CLUSTER_LABEL,
+    MEMBER_LABEL,
+    PodsSpec,
+    client_service,
+    secret_name,
+)
 
 REAL_PORT, REWRITING_PORT = 23790, 23791
 MOST_WATCHES = 1000
@@ -119,6 +125,22 @@ class Simulation(grpc.GenericRpcHandler):
         }
         name = pod["metadata"]["name"]
         await self.api.patch(POD, self.namespace, name, {"status": status}, part="status")
+        await self.api.apply(self.endpoint_slice(member, name))
+
+    def endpoint_slice(self, member: SimulatedMember, pod: str) -> KubeObject:
+        """Kubernetes makes no endpoint of a pod without a node."""
+        labels = {"kubernetes.io/service-name": client_service(member.cluster)}
+        address = address_of(member.cluster, member.name).replace("127.1.", "192.168.")
+        target = {"kind": POD.name, "name": pod}
+        return {
+            "apiVersion": ENDPOINT_SLICE.api_version,
+            "kind": ENDPOINT_SLICE.name,
+            "metadata": {"name": pod, "namespace": self.namespace, "labels": labels},
+            "addressType": "IPv4",
+            "endpoints": [
+                {"addresses": [address], "conditions": {"ready": True}, "targetRef": target}
+            ],
+        }
 
     def tls(self, secret: KubeObject, role: str) -> ssl.SSLContext:
         pair = self.folder / "pair.pem"

@@ -58,6 +58,7 @@ TOOLS = {
     "age": ("age",),
     "zstd": ("zstd",),
     "tcsh": ("tcsh",),
+    "lua5.1": ("lua5.1",),  # the language level of Argo CD's health checks
 }
 # Tools that Debian does not have: their packages at conda-forge, and the programs from them.
 FROM_CONDA_FORGE = {
@@ -66,7 +67,7 @@ FROM_CONDA_FORGE = {
         (*KUBERNETES_ON_NODES, *KUBERNETES_IN_PODS),
     ),
     "coredns": ("coredns", ("coredns",)),
-    "helm": ("kubernetes-helm", ("helm",)),
+    "helm": ("kubernetes-helm>=4", ("helm",)),
     "etcd-3.1": ("etcd=3.1.16", ("etcd", "etcdctl")),
     "etcd-3.2": ("etcd=3.2.21", ("etcd", "etcdctl")),
     "etcd-3.3": ("etcd=3.3.15", ("etcd", "etcdctl")),
@@ -220,6 +221,10 @@ def one_at_a_time(folder: Path) -> Iterator[None]:
 
 def kubernetes_folder() -> Path:
     return cache_folder() / "tools" / f"kubernetes-{KUBERNETES}"
+
+
+def helm_folder() -> Path:
+    return cache_folder() / "tools" / "helm"
 
 
 def debian_package_folder() -> Path:

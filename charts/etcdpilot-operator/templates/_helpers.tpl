@@ -1,5 +1,33 @@
-{{- define "operator.labels" -}}
+{{/*
+`helm upgrade --reuse-values` brings the values of an earlier chart, and none of today's defaults.
+So each template must also work if a value is missing.
+*/}}
+
+{{- define "operator.selector" -}}
 app.kubernetes.io/name: etcdpilot-operator
+{{- end }}
+
+{{/* Labels and annotations of an object. `labels` and `annotations` are its own. */}}
+{{- define "operator.metadata" -}}
+{{- $selector := include "operator.selector" . | fromYaml }}
+{{- $labels := merge (dict) $selector (.labels | default dict) (.values.commonLabels | default dict) }}
+{{- $annotations := merge (dict) (.annotations | default dict) (.values.commonAnnotations | default dict) -}}
+labels: {{- include "operator.strings" $labels }}
+{{- with $annotations }}
+annotations: {{- include "operator.strings" . }}
+{{- end }}
+{{- end }}
+
+{{/* `--set` makes a number of 8080 and a boolean of true, which Kubernetes refuses here. */}}
+{{- define "operator.strings" }}
+{{- range $key, $value := . }}
+  {{ quote $key }}: {{ kindIs "string" $value | ternary $value (toJson $value) | toJson }}
+{{- end }}
+{{- end }}
+
+{{/* The watched namespaces, separated by commas. */}}
+{{- define "operator.watched" -}}
+{{ .Values.watch | default list | toStrings | uniq | sortAlpha | join "," }}
 {{- end }}
 
 {{/* A role and its binding. Without a place, they hold in all namespaces. */}}
@@ -13,7 +41,7 @@ metadata:
   {{- with .place }}
   namespace: {{ quote . }}
   {{- end }}
-  labels: {{- include "operator.labels" . | nindent 4 }}
+  {{- include "operator.metadata" (dict "values" .root.Values) | nindent 2 }}
 rules: {{- include .rules . | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -23,7 +51,7 @@ metadata:
   {{- with .place }}
   namespace: {{ quote . }}
   {{- end }}
-  labels: {{- include "operator.labels" . | nindent 4 }}
+  {{- include "operator.metadata" (dict "values" .root.Values) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: {{ $role }}
@@ -31,5 +59,5 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: etcdpilot-operator
-    namespace: {{ quote .home }}
+    namespace: {{ quote .root.Release.Namespace }}
 {{- end }}

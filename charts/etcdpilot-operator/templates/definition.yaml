@@ -114,7 +114,7 @@ spec:
                         nullable: true
                       tools-image:
                         description: 'An image with sh and the tools of BusyBox or coreutils, with which volumes are read.
-                          Members do not use it. Default: busybox:stable.'
+                          Members do not use it. Default: docker.io/library/busybox:stable.'
                         x-kubernetes-preserve-unknown-fields: true
                         maxProperties: 0
                         maxItems: 0
@@ -986,4 +986,25 @@ spec:
             description: What the operator has seen and done.
             type: object
             x-kubernetes-preserve-unknown-fields: true
+            default:
+              observedGeneration: 0
+              conditions:
+              - type: Ready
+                status: 'False'
+                reason: Pending
+                message: No operator has seen this resource yet.
+                observedGeneration: 0
+                lastTransitionTime: '1970-01-01T00:00:00Z'
+              - type: Reconciling
+                status: 'True'
+                reason: Pending
+                message: No operator has seen this resource yet.
+                observedGeneration: 0
+                lastTransitionTime: '1970-01-01T00:00:00Z'
+              - type: Stalled
+                status: 'False'
+                reason: Pending
+                message: No operator has seen this resource yet.
+                observedGeneration: 0
+                lastTransitionTime: '1970-01-01T00:00:00Z'
 {{- end }}

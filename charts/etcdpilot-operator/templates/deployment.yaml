@@ -1,21 +1,35 @@
+{{- define "operator.probes" -}}
+startupProbe:
+  tcpSocket: {port: metrics}
+  periodSeconds: 5
+  failureThreshold: 120
+readinessProbe:
+  tcpSocket: {port: metrics}
+# It asks only the supervisor's loop. Steps run in other processes, and may take any time.
+livenessProbe:
+  httpGet: {path: /healthz, port: metrics}
+  periodSeconds: 30
+  timeoutSeconds: 20
+  failureThreshold: 4
+{{- end }}
 {{- $image := required "The image of etcdpilot is missing. Name it: --set image=IMAGE" .Values.image }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: etcdpilot-operator
   namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "operator.labels" . | nindent 4 }}
+  {{- include "operator.metadata" (dict "values" .Values) | nindent 2 }}
 spec:
-  replicas: 1
+  replicas: {{ kindIs "invalid" .Values.replicas | ternary 1 .Values.replicas }}
   selector:
-    matchLabels: {{- include "operator.labels" . | nindent 6 }}
+    matchLabels: {{- include "operator.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "operator.labels" . | nindent 8 }}
+      {{- include "operator.metadata" (dict "values" .Values "labels" .Values.podLabels "annotations" .Values.podAnnotations) | nindent 6 }}
     spec:
       serviceAccountName: etcdpilot-operator
       enableServiceLinks: false
-      {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- range $key := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
       {{- with get $.Values $key }}
       {{ $key }}: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -27,7 +41,7 @@ spec:
       containers:
         - name: operator
           image: {{ quote $image }}
-          imagePullPolicy: IfNotPresent
+          imagePullPolicy: {{ .Values.imagePullPolicy | default "IfNotPresent" }}
           args:
             - operator
             - run
@@ -35,7 +49,7 @@ spec:
             - --folder=/work
             - --metrics-address=$(POD_IP)
             - --metrics-port=8080
-            {{- range .Values.watch | uniq | sortAlpha }}
+            {{- range include "operator.watched" . | splitList "," | compact }}
             - {{ printf "--watch=%s" . | quote }}
             {{- end }}
           env:
@@ -49,8 +63,12 @@ spec:
             - {name: ETCDPILOT_SAFE_DIRECTORIES, value: /work}
           ports:
             - {name: metrics, containerPort: 8080}
-          readinessProbe:
-            tcpSocket: {port: metrics}
+          {{- range $name, $default := include "operator.probes" . | fromYaml }}
+          {{- $given := get $.Values $name | default dict }}
+          {{- if ne (toString $given.enabled) "false" }}
+          {{ $name }}: {{- merge (omit $given "enabled") $default | toYaml | nindent 12 }}
+          {{- end }}
+          {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false

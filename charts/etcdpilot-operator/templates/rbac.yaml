@@ -10,11 +10,12 @@
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch]}
 - {apiGroups: [""], resources: [secrets], verbs: [get, create, update, patch, delete]}
 - {apiGroups: [""], resources: [configmaps], verbs: [get, create, patch, delete]}
-- {apiGroups: [""], resources: [services], verbs: [get, create, patch, delete]}
+- {apiGroups: [""], resources: [services], verbs: [get, list, watch, create, patch, delete]}
+- {apiGroups: ["discovery.k8s.io"], resources: [endpointslices], verbs: [list]}
 - {apiGroups: ["apps"], resources: [statefulsets], verbs: [get, list, create, patch, delete]}
 - {apiGroups: ["apps"], resources: [deployments], verbs: [get, patch]}
 - {apiGroups: ["apps"], resources: [daemonsets], verbs: [get, patch]}
-- {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, create, patch, delete]}
+- {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, watch, create, patch, delete]}
 - {apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, create, update, delete]}
 {{- end }}
 {{- define "operator.election" -}}
@@ -26,9 +27,8 @@ kind: ServiceAccount
 metadata:
   name: etcdpilot-operator
   namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "operator.labels" . | nindent 4 }}
-{{- $home := .Release.Namespace }}
-{{- include "operator.permissions" (dict "name" "etcdpilot-operator-election" "place" $home "rules" "operator.election" "home" $home) }}
-{{- range .Values.watch | default (list "") | uniq | sortAlpha }}
-{{- include "operator.permissions" (dict "name" "etcdpilot-operator" "place" . "rules" "operator.rules" "home" $home) }}
+  {{- include "operator.metadata" (dict "values" .Values) | nindent 2 }}
+{{- include "operator.permissions" (dict "name" "etcdpilot-operator-election" "place" .Release.Namespace "rules" "operator.election" "root" $) }}
+{{- range include "operator.watched" . | splitList "," }}
+{{- include "operator.permissions" (dict "name" "etcdpilot-operator" "place" . "rules" "operator.rules" "root" $) }}
 {{- end }}

@@ -157,6 +157,39 @@ class Operated:
         url = f"https://{self.name}-client.{self.namespace.name}.svc:2379"
         return self.namespace.writer([url], keys=keys)
 
+    def etcdctl(self, pod: str, endpoint: str, *words: str) -> str:
+        """Run the etcdctl in a member's pod, with that member's certificate."""
+        container = self.namespace.get("pod", pod)["spec"]["containers"][0]
+        flags = dict(each.split("=", 1) for each in container["args"] if "=" in each)
+        etcdctl = (
+            *("etcdctl", f"--endpoints=https://{endpoint}:2379", "--command-timeout=60s"),
+            *("--dial-timeout=60s", "--cacert", flags["--trusted-ca-file"]),
+            *("--cert", flags["--cert-file"], "--key", flags["--key-file"]),
+        )
+        return self.namespace.kubectl("exec", pod, "--", *etcdctl, *words)
+
+    def write_through_service(self) -> None:
+        service = f"{self.name}-client.{self.namespace.name}.svc"
+        assert self.etcdctl(f"{self.name}-etcd-0-0", service, "put", "client", "1") == "OK\n"
+
+    def helm_wait(self, seconds: int = PATIENCE) -> str:
+        """Deploy the present spec as a chart, with `--wait`. Return Helm's error, or nothing."""
+        chart, present = self.namespace.laptop.folder / f"chart-{self.name}", self.resource
+        (chart / "templates").mkdir(parents=True, exist_ok=True)
+        about = {"apiVersion": "v2", "name": self.name, "version": "1.0.0"}
+        (chart / "Chart.yaml").write_text(yaml.safe_dump(about))
+        resource = {key: present[key] for key in ("apiVersion", "kind", "spec")}
+        resource["metadata"] = {"name": self.name}
+        (chart / "templates/cluster.yaml").write_text(yaml.safe_dump(resource))
+        helm = f"helm upgrade --install {self.name} {chart} -n {self.namespace.name}"
+        options = f"--take-ownership --force-conflicts --wait --timeout={seconds}s"
+        done = self.namespace.shell(f"{helm} {options}", check=False)
+        return done.stderr if done.returncode else ""
+
+    def is_ready_for_kubectl(self) -> bool:
+        wait = ("wait", "etcdcluster", self.name, "--for=condition=Ready", "--timeout=0")
+        return "condition met" in self.namespace.kubectl(*wait, check=False)
+
     def describe(self) -> str:
         log = self.namespace.kubectl("logs", "-l", OPERATOR, "--tail=40", check=False)
         status = yaml.safe_dump((self.resource or {}).get("status"))

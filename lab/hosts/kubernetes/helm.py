@@ -6,9 +6,10 @@ import subprocess
 
 import pytest
 
-from lab.support.paths import ROOT, cache_folder
+from lab.hosts.etcd_binaries import helm_folder
+from lab.support.paths import ROOT
 
-PROGRAM = cache_folder() / "tools" / "helm" / "helm"
+PROGRAM = helm_folder() / "helm"
 CHART = ROOT / "charts" / "etcdpilot-operator"
 needs_helm = pytest.mark.skipif(
     not PROGRAM.exists(), reason="needs Helm: run lab/bin/binaries --tools"

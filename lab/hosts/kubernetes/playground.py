@@ -17,7 +17,7 @@ from functools import cached_property
 from pathlib import Path
 
 from lab.hosts import ledger
-from lab.hosts.etcd_binaries import etcd_folder, kubernetes_folder
+from lab.hosts.etcd_binaries import etcd_folder, helm_folder, kubernetes_folder
 from lab.hosts.host import Host
 from lab.hosts.kubernetes import pod_images
 from lab.hosts.kubernetes.api_reader import ApiReader
@@ -39,12 +39,11 @@ _ALONE = {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
 
 
 class LabWithKubectl(Lab):
-    """Printed advice finds kubectl and etcdpilot."""
+    """Printed advice finds kubectl, Helm and etcdpilot."""
 
     def environment(self, **more: str) -> dict[str, str]:
-        path = os.pathsep.join(
-            [str(Path(sys.executable).parent), str(kubernetes_folder()), os.environ["PATH"]]
-        )
+        folders = (Path(sys.executable).parent, kubernetes_folder(), helm_folder())
+        path = os.pathsep.join([*map(str, folders), os.environ["PATH"]])
         own = {"PATH": path, "KUBECONFIG": str(self.home / ".kube/config")}
         return super().environment(**{**own, **more})
 

@@ -13,6 +13,7 @@ from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
 from etcdpilot.kube.interface import POD, ExecOutcome, KubeObject
+from etcdpilot.kube.objects import FAILED_PULL, IMAGE_FAILURES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -24,8 +25,7 @@ START_SECONDS = 300.0  # for a new node, a new volume and a download
 END_SECONDS = 90.0
 LOOK_SECONDS = 0.25
 ATTEMPTS = 4
-NO_IMAGE = frozenset({"ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"})
-HOPELESS = NO_IMAGE | {"CreateContainerConfigError"}
+HOPELESS = (IMAGE_FAILURES - {FAILED_PULL}) | {"CreateContainerConfigError"}
 AGAIN = "Correct that, then run the same command again. It continues where it stopped."
 
 
@@ -147,7 +147,7 @@ async def started(
         reason, why = obstacle_of(pod)
         has_ended = pod["status"].get("phase") in ("Failed", "Succeeded")
         if has_ended or reason in HOPELESS or asyncio.get_running_loop().time() > deadline:
-            is_image = reason in NO_IMAGE or reason == "StartError"
+            is_image = reason in IMAGE_FAILURES or reason == "StartError"
             advice = (image_advice if is_image else "") or Remedy("Its events:", events)
             raise failed("starting", why, advice)
         await asyncio.sleep(LOOK_SECONDS)

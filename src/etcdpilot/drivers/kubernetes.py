@@ -14,11 +14,12 @@ from posixpath import basename
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
 from etcdpilot.drivers.log_readers import ContainerLog, LogReader
+from etcdpilot.drivers.owned_fields import write_owned
 from etcdpilot.drivers.pod_admission import require_admission, require_image, require_next_claim
 from etcdpilot.drivers.pod_claims import Claim, claims_in
 from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_delays import delay_of
-from etcdpilot.drivers.pod_objects import MemberObjects, data_of, has_labels
+from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, data_of, has_labels
 from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.hosts.cluster_hosts import no_shell
 from etcdpilot.hosts.interface import STACK
@@ -41,6 +42,7 @@ from etcdpilot.model.spec.pods import (
     object_name,
     secret_name,
 )
+from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
@@ -91,7 +93,8 @@ class KubernetesDriver(PodData):
         asked = [x for x in files if is_served or basename(x.path) != pods.SERVICES_FILE]
         modes = {file.path: file.mode for file in reversed(asked)}
         texts = {file.path for file in asked if is_read_again(file.content)}
-        return await self._describe(found, modes, texts, log=False)
+        drift = tuple(filter(None, (*await self.shared.drift_in(shared), found.drift)))
+        return await self._describe(found, modes, texts, log=False, drift=drift)
 
     async def inspect(
         self, texts: Sequence[str] = (), digests: Sequence[str] = (), *, log: bool = False
@@ -100,7 +103,13 @@ class KubernetesDriver(PodData):
         return await self._describe(await self.objects(), modes, set(texts), log=log)
 
     async def _describe(
-        self, found: MemberObjects, modes: Mapping[str, int], texts: set[str], *, log: bool
+        self,
+        found: MemberObjects,
+        modes: Mapping[str, int],
+        texts: set[str],
+        *,
+        log: bool,
+        drift: tuple[Drift, ...] = (),
     ) -> HostObservation:
         pod = found.pod
         is_silent = pod is not None and pod_facts.is_on_silent_node(pod)
@@ -113,7 +122,7 @@ class KubernetesDriver(PodData):
         ]
         wants_log = pod is not None and not is_silent and (log or not pod_facts.is_ready(pod))
         lines = await self._log(pod, LOG_LINES) if wants_log else []
-        return pod_facts.observation_of(found, files, lines, await delay_of(self.api, found))
+        return pod_facts.observation_of(found, files, lines, await delay_of(self.api, found), drift)
 
     async def _log(self, pod: KubeObject | None, lines: int) -> list[str]:
         text = pod_facts.last_ending(pod).get("message", "")
@@ -180,7 +189,8 @@ class KubernetesDriver(PodData):
             size = json.loads(text)["resources"]["requests"]["storage"]
             await self.claims.grow(found.claim, size)
         if pods.SERVICES_FILE in texts:
-            await self.shared.write(at_least=len(self.wanted.members))
+            await self.shared.write(at_least=len(self.wanted.members), spares_old=True)
+            await self._revert_stateful_set(found)
         if keys:
             await self._write_secret(found, keys)
         if texts:
@@ -189,6 +199,16 @@ class KubernetesDriver(PodData):
                 await self._note_owner(found, *found.marked_ids)
             else:
                 await self._write_settings(found)
+
+    async def _revert_stateful_set(self, found: MemberObjects) -> None:
+        """Write it from the settings that it had, which ends no pod. A pod that has the edit is
+        marked as outdated first, so that an interrupted command still knows of its restart."""
+        drift = found.drift
+        if drift is None or drift.may_be_old:
+            return
+        if drift.has_reached_member:
+            await self._patch_pod({"annotations": {SETTINGS_ANNOTATION: "edited"}})
+        await write_owned(self.api, found.next_stateful_set())
 
     async def try_successor(self) -> None:
         options = member_options(self.wanted, self.member, InitialCluster("existing", "", ()))
@@ -298,7 +318,7 @@ class KubernetesDriver(PodData):
         marked = len(found.marker.member_ids) if found.marker and not found.stateful_set else 0
         await self.shared.write(at_least=marked, coming=self.own_name)
         await self._write_settings(found)
-        written: KubeObject | None = await self.api.apply(found.next_stateful_set())
+        written: KubeObject | None = await write_owned(self.api, found.next_stateful_set())
         for _ in range(int(END_SECONDS / PAUSE_SECONDS) if found.pod else 0):
             if written is None or is_observed(written):
                 break

@@ -14,7 +14,7 @@ from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeForbidden, KubeRejected
 from etcdpilot.kube.interface import POD, KubeObject
-from etcdpilot.kube.objects import annotations_of, items, part
+from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items, part
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
@@ -138,7 +138,7 @@ async def why_unusable(api: KubeApi, namespace: str, name: str, release: str) ->
         pod = await api.get(POD, namespace, name)
         reason, message = pod_facts.waiting_of(pod)
         ending = pod_facts.last_ending(pod)
-        if reason in pod_facts.IMAGE_FAILURES:
+        if reason in IMAGE_FAILURES:
             return f"Its node cannot pull it: {message or reason}"
         if ending.get("reason") == "StartError":
             return f"Its etcd does not start: {ending.get('message', '').rstrip('.')}"

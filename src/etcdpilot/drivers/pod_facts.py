@@ -13,12 +13,13 @@ from etcdpilot.drivers.pod_claims import claims_in
 from etcdpilot.drivers.pod_delays import PodDelay
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.interface import KubeObject
-from etcdpilot.kube.objects import annotations_of, items
+from etcdpilot.kube.objects import IMAGE_FAILURES, annotations_of, items
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
+from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,
@@ -29,7 +30,6 @@ from etcdpilot.model.state.observation import (
 from etcdpilot.model.state.pods import DeletedClaim, MemberPod
 from etcdpilot.rendering.pods import NO_DATA, RELEASE_ANNOTATION, STATEFUL_SET_FILE, pods_of
 
-IMAGE_FAILURES = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 PASSING = ("ContainerCreating", "PodInitializing", "CrashLoopBackOff")  # the log explains a crash
 OVERDUE_SECONDS = 30.0  # after the end of its grace period, a kubelet has long ended a pod
 GUARD_SECONDS = 15.0  # in which etcd ends if it has no data
@@ -194,7 +194,11 @@ def configured_release(found: MemberObjects) -> Known[Version] | Absent | Unknow
 
 
 def observation_of(
-    found: MemberObjects, files: Iterable[FileObservation], log: Sequence[str], delay: PodDelay
+    found: MemberObjects,
+    files: Iterable[FileObservation],
+    log: Sequence[str],
+    delay: PodDelay,
+    drift: tuple[Drift, ...] = (),
 ) -> HostObservation:
     claim, pod, files = found.claim, found.pod, tuple(files)
     size = claim.size if claim else pods_of(found.wanted).storage_size
@@ -226,5 +230,6 @@ def observation_of(
             delay=delay.text,
             is_outdated=found.is_outdated,
             stranger=found.stranger,
+            drift=drift,
         ),
     )

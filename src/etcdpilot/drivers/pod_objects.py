@@ -8,6 +8,7 @@ import json
 import posixpath
 from dataclasses import dataclass
 
+from etcdpilot.drivers.owned_fields import differences, edits_of, is_marked
 from etcdpilot.drivers.pod_claims import Claim, Claims
 from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.client import KubeApi
@@ -18,6 +19,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, data_mount, data_volume, pods_of
@@ -95,6 +97,28 @@ class MemberObjects:
         template["spec"]["containers"][0]["volumeMounts"].append(data_mount(self.claim.directory))
         document["spec"]["replicas"] = 1
         return document
+
+    @property
+    def drift(self) -> Drift | None:
+        """Return the edits of its StatefulSet. There are none if that is stopped, or was made from
+        other settings than the stored ones: the next start writes it anyway."""
+        live, pod = self.stateful_set, self.pod
+        if live is None or self.claim is None or not self.is_wanted_up:
+            return None
+        made = (live["spec"]["template"], pod)
+        if self.digest not in (annotations_of(each).get(SETTINGS_ANNOTATION) for each in made):
+            return None
+        wanted = self.next_stateful_set()
+        if not (edits := edits_of(wanted, live)):
+            return None
+        in_pod = differences(wanted["spec"]["template"], pod) if pod else ()
+        paths_in_pod = {("spec", "template", *each.path) for each in in_pod}
+        return Drift(
+            reference(live),
+            tuple(each.phrase for each in edits),
+            may_be_old=not is_marked(live),
+            has_reached_member=any(each.path in paths_in_pod for each in edits),
+        )
 
     @property
     def marker(self) -> Marker | None:

@@ -9,6 +9,11 @@ from typing import Any
 from etcdpilot.kube.interface import KubeObject
 
 BLOCKING_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
+# Why a container waits for its image. Only the first may pass with the kubelet's next try.
+FAILED_PULL = "ErrImagePull"
+IMAGE_FAILURES = frozenset(
+    {FAILED_PULL, "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"}
+)
 
 
 def part(document: Any, *path: str) -> KubeObject:

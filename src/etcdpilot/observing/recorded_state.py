@@ -74,6 +74,7 @@ def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
         all_authorities=all_authorities(state),
         is_between_clusters=begun(state) is not None,
         rollout=rollout if rollout and rollout.cluster_id == identity.cluster_id else None,
+        has_open_operation=bool(state.operations()),
     )
 
 

@@ -13,6 +13,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.spec.plan_phrases import Wording
+from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -113,6 +114,18 @@ class Platform(ABC):
     def may_restart_changed(self, host: HostObservation) -> bool:
         """Tell whether a plain restart may bring in settings that were written before."""
         return False
+
+    def drift(self, host: HostObservation) -> tuple[Drift, ...]:
+        """Return the edits of objects that are made from its files. On a host, there are none."""
+        return ()
+
+    def reverts_drift(self, file: FileSpec) -> bool:
+        """Tell whether writing this file also puts those objects back."""
+        return False
+
+    def way_to_release(self, drift: Drift) -> Advice:
+        """Say how to have an edit reverted that is only reported, because it may be old."""
+        return ""
 
     # What has become of its process.
 

@@ -18,6 +18,7 @@ from etcdpilot.model.spec.pods import (
     object_name,
     pod_name,
 )
+from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import Platform
@@ -72,7 +73,19 @@ class MemberPods(Platform):
             return "its pod changes"
         if self.may_restart_changed(host):
             return "its pod is older than its settings or its trusted CAs"
+        is_edited = any(x.has_reached_member and not x.may_be_old for x in self.drift(host))
+        if is_edited and any(map(self.reverts_drift, changed)):
+            return "its pod was made from an edited StatefulSet"
         return ""
+
+    def drift(self, host: HostObservation) -> tuple[Drift, ...]:
+        return host.pod.drift if host.pod else ()
+
+    def reverts_drift(self, file: FileSpec) -> bool:
+        return posixpath.basename(file.path) == pods.SERVICES_FILE
+
+    def way_to_release(self, drift: Drift) -> Advice:
+        return drift.way_to_release(pods.pods_of(self.wanted).kubectl(""))
 
     def may_restart_changed(self, host: HostObservation) -> bool:
         return host.pod is not None and host.pod.is_outdated

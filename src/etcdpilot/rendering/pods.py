@@ -37,7 +37,7 @@ from etcdpilot.rendering.options import Options, flag, variable
 Document = dict[str, Any]
 
 STATEFUL_SET_FILE, CLAIM_FILE, BOOTSTRAP_FILE = "statefulset.json", "claim.json", "bootstrap.json"
-SERVICES_FILE = "services.json"  # stands for the objects that all members share
+SERVICES_FILE = "services.json"  # stands for the objects that all members share, and for drift
 TOKEN_PATH = "/etc/etcd-token"
 RELEASE_ANNOTATION = f"{GROUP}/release"
 ZONE, NODE = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
@@ -128,6 +128,10 @@ def own_node(wanted: ClusterSpec) -> dict[str, str]:
     return {ALONE_LABEL: "true"} if pods_of(wanted).one_per_node else {}
 
 
+def template_labels(wanted: ClusterSpec, member: str) -> dict[str, str]:
+    return labels_of(wanted.name, member) | own_node(wanted) | dict(pods_of(wanted).labels)
+
+
 def spreading(wanted: ClusterSpec) -> Document:
     """Zones are only preferred, because nodes need not have one. The rule of a running pod also
     binds new ones, so it names only those that have it too. Otherwise `one-per-node: false` would
@@ -209,7 +213,7 @@ def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> D
     mounted = (each["name"] for each in container["volumeMounts"])
     template = {
         "metadata": {
-            "labels": labels_of(wanted.name, name) | own_node(wanted) | dict(pods.labels),
+            "labels": template_labels(wanted, name),
             "annotations": dict(pods.annotations) | {RELEASE_ANNOTATION: str(wanted.version)},
         },
         "spec": pod_basics(wanted, member)

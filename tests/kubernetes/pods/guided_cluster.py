@@ -49,7 +49,7 @@ class GuidedCluster(Operated):
         return yaml.safe_load(self.guide.example(containing))
 
     def install(self) -> None:
-        command = self.guide.command("etcdpilot operator manifests")
+        command = self.guide.command("etcdpilot operator manifests --image")
         if self.namespace.playground.is_kept:  # it must not take the clusters of other users
             command = command.replace(" | ", f" --watch-namespace {self.namespace.name} | ")
         self.shell(command)
@@ -63,7 +63,9 @@ class GuidedCluster(Operated):
         copy.parent.mkdir(parents=True)
         copy.write_text(yaml.safe_dump(resource))
         self.type("kubectl apply -f examples")
-        self.type("kubectl wait etcdcluster demo --for=condition=Available")
+        assert self.helm_wait() == ""
+        self.write_through_service()
+        self.type("kubectl wait etcdcluster demo --for=condition=Ready")
 
     def create_logins(self) -> None:
         self.type("kubectl create secret generic backups")
@@ -164,15 +166,7 @@ class GuidedCluster(Operated):
         pods = self.member_pods()
         assert len(pods) == 3
         for pod in pods:
-            (container,) = self.namespace.get("pod", pod)["spec"]["containers"]
-            flags = dict(each.split("=", 1) for each in container["args"] if "=" in each)
-            etcdctl = (
-                *("etcdctl", "--endpoints=https://127.0.0.1:2379", "--command-timeout=60s"),
-                *("--dial-timeout=60s", "--cacert", flags["--trusted-ca-file"]),
-                *("--cert", flags["--cert-file"], "--key", flags["--key-file"]),
-            )
-            reading = ("get", "/", "--prefix", "--print-value-only")
-            values = self.namespace.kubectl("exec", pod, "--", *etcdctl, *reading)
+            values = self.etcdctl(pod, "127.0.0.1", "get", "/", "--prefix", "--print-value-only")
             assert self.acknowledged - set(values.split()) == set(), pod
 
     def describe(self) -> str:

@@ -59,9 +59,11 @@ def recover(demo: GuidedCluster, backup: str) -> None:
     demo.type("kubectl create -f demo.yaml")
     demo.wait("the question", lambda: demo.status.get("phase") == "NotStarted")
     assert backup in demo.listed_backups() and not demo.parts("pods")
+    assert "status: Failed" in demo.helm_wait(10)
     demo.type("kubectl create secret generic recovery")
     demo.type("""kubectl patch etcdcluster demo --type=merge -p '{"spec":{"start":""")
-    demo.type("kubectl wait etcdcluster demo --for=condition=Available")
+    demo.type("kubectl wait etcdcluster demo --for=condition=Ready")
+    demo.write_through_service()
     demo.wait_until_healthy()
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from lab.hosts.installations.operated import OPERATOR
+from lab.hosts.installations.operated import OPERATOR, Operated
 from lab.hosts.kubernetes.namespaces import Namespace
 from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, guided_cluster
 
@@ -30,7 +30,9 @@ def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: 
     with demo.writing():
         read_the_metrics(demo)
         try_to_work_against_the_operator(demo)
+        edit_the_selector(demo)
         make_a_mistake_in_the_spec(demo)
+        create_one_that_must_not_start(demo)
         back_up_and_drill(demo)
     with demo.writing():
         delete_a_claim_under_its_pod(demo)
@@ -72,11 +74,36 @@ def try_to_work_against_the_operator(demo: GuidedCluster) -> None:
     assert demo.member_pods() == pods
 
 
+def edit_the_selector(demo: GuidedCluster) -> None:
+    kubectl, service = demo.namespace.kubectl, "service/demo-client"
+    kubectl("patch", service, "-p", '{"spec":{"selector":{"app.kubernetes.io/component":"other"}}}')
+    cured = r"--for=jsonpath={.spec.selector.app\.kubernetes\.io/component}=member"
+    kubectl("wait", service, cured, "--timeout=60s")
+    demo.write_through_service()
+    (event,) = demo.wait("the event", lambda: demo.events("DriftReverted"))
+    assert "service/demo-client was edited: spec.selector" in event
+
+
+def require_failed_waits(cluster: Operated) -> None:
+    assert "status: Failed" in cluster.helm_wait(10)
+    assert not cluster.is_ready_for_kubectl()
+
+
+def create_one_that_must_not_start(demo: GuidedCluster) -> None:
+    """Its store cannot be read, so it may have the backups of a lost cluster."""
+    lost = Operated(demo.namespace, "lost")
+    demo.namespace.apply(lost.example(backup={"store": "s3://bucket/etcd", "secret": "missing"}))
+    lost.wait("the question", lambda: lost.status.get("phase") == "NotStarted")
+    require_failed_waits(lost)
+    lost.kubectl("delete")
+
+
 def make_a_mistake_in_the_spec(demo: GuidedCluster) -> None:
     pods = demo.member_pods()
     demo.change(members=1, upkeep={"windows": ["at night"]})
     demo.wait("the refusal", lambda: demo.status.get("phase") == "Invalid")
     assert "spec.upkeep.windows" in demo.condition("Degraded")["message"]
+    require_failed_waits(demo)
     assert demo.member_pods() == pods
     demo.change(members=3, upkeep={"windows": None})
 

@@ -30,6 +30,7 @@ STORIES = {
     "kubernetes/test_story_of_kubeadm.py": "deploy/kubeadm",
     "kubernetes/pods/test_story_of_a_chart.py": "recover/repair",
     "kubernetes/pods/guided_cluster.py": "deploy/operator",
+    "kubernetes/pods/test_operator_chart.py": "deploy/operator",
     "kubernetes/pods/test_operator_guide.py": "deploy/operator",
     "kubernetes/pods/test_story_of_operator.py": "deploy/operator",
 }

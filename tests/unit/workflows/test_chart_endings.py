@@ -78,12 +78,13 @@ def test_a_repair_that_has_failed_to_read_a_volume_does_not_advise_itself():
     assert "took too long" in str(task.remedy)
 
 
-async def test_a_rejoin_stops_waiting_for_an_image_that_cannot_be_pulled(monkeypatch):
+@pytest.mark.parametrize("reason", ["ImagePullBackOff", "ImageInspectError"])
+async def test_a_rejoin_stops_waiting_for_an_image_that_cannot_be_pulled(monkeypatch, reason):
     added = Mock(id=7, is_learner=True)
     added.name = ""
     monkeypatch.setattr("asyncio.sleep", AsyncMock())
     monkeypatch.setattr(ChartRejoin, "entry", AsyncMock(return_value=added))
-    chart = Mock(pods=AsyncMock(return_value=[pod(2, waiting("ImagePullBackOff"))]))
+    chart = Mock(pods=AsyncMock(return_value=[pod(2, waiting(reason))]))
     with pytest.raises(HostFailed, match="cannot be pulled"):
         await ChartRejoin(Mock(**{"place.host": "m2"}), Mock(), chart).wait_until_voter(added)
 

@@ -9,8 +9,10 @@ from typing import NamedTuple
 
 from etcdpilot.model.plans.events import Started
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
+from lab.generators.simulate import drift
 from lab.generators.simulate.health import faults
 from lab.generators.simulate.operated import advice_judge
+from lab.generators.simulate.world.kubernetes.objects import name_of
 from lab.generators.simulate.world.ledger import EVERYTHING
 from lab.generators.simulate.world.machine import FATAL_OPTION
 
@@ -50,6 +52,7 @@ class Judge:
         working = sum(each in leader.store.voters for each in group)
         serves = bool(leader) and not leader.store.is_full
         has_fault = any(faults(self.owner)) or self.world.kubernetes.has_doomed_volume()
+        has_fault = has_fault or drift.cuts_off_clients(self.owner)
         truth = Truth(serves, not has_fault, working)
         self.truths[truth] = self.world.seconds
         return truth
@@ -116,6 +119,8 @@ class Judge:
         said, working = self.owner.conditions, self.owner.status.get("workingVoters")
         possible = {"Unknown", *(str(each.serves) for each in truths)}
         self.require(said["Available"] in possible, f"{when}, Available is wrong.")
+        may_serve = any(each.serves for each in truths)
+        self.require(said["Ready"] != "True" or may_serve, f"{when}, Ready hides an outage.")
         may_be_sound = any(each.is_sound for each in truths)
         self.require(
             said["Degraded"] != "False" or may_be_sound, f"{when}, Degraded hides a fault."
@@ -154,14 +159,23 @@ class Judge:
             self.require(reason != "Unhealthy", "A sound cluster is called unhealthy.")
         if status["phase"] == "Healthy":
             self.require(self.matches_spec(), "Healthy, but the members differ from the spec.")
+            summary = (said["Ready"], said["Reconciling"], said["Stalled"])
+            self.require(summary == ("True", "False", "False"), "Healthy, but Helm would wait.")
+        if said["Ready"] == "True":
+            self.require(self.has_endpoints(), "Ready, but the Service leads to no member.")
         if self.is_invalid:
             self.require(said["Degraded"] == "True", "An invalid spec is not reported.")
+            self.require(said["Stalled"] == "True", "Helm would wait for an invalid spec.")
             self.require(
                 self.first_backups <= self.backups(), "An invalid spec has let backups be pruned."
             )
             is_left_alone = self.settings() == self.first_settings or owner.annotation("approve")
             if self.first_truth.is_sound and "fault" not in owner.notes:
                 self.require(is_left_alone, "An invalid spec has not stopped a change.")
+
+    def has_endpoints(self):
+        slices = (x for x in self.world.kubernetes.slices() if name_of(x).endswith("-client"))
+        return any(x["conditions"]["ready"] for each in slices for x in each["endpoints"])
 
     def objections_to_advice(self, *, is_steady):
         owner, status, kubernetes = self.owner, self.owner.status, self.world.kubernetes

@@ -9,7 +9,7 @@ from functools import partial
 import yaml
 
 from etcdpilot.model.plans.events import Done, Started
-from lab.generators.simulate import actions
+from lab.generators.simulate import actions, drift
 from lab.generators.simulate.in_pods import NODES
 from lab.generators.simulate.operated.api import FORBIDDEN_CLASS
 from lab.generators.simulate.operated.installation import AUTOMATIC, owner_of
@@ -91,12 +91,16 @@ class OperatorSequence:
 
 
 def draw(seed):
-    """Draw a story, and up to three things that happen besides."""
+    """Draw a story, and up to three things that happen besides, and perhaps drift."""
     story, chance = draw_story(seed), random.Random(f"besides {seed}")
     happenings = list(story.happenings)
     for name in chance.sample(BESIDES, chance.choice((0, 1, 1, 2, 3))):
         happenings.insert(chance.randint(0, len(happenings)), draw_happening(chance, name))
-    return replace(story, happenings=tuple(happenings), follows_advice=chance.random() < 0.6)
+    follows_advice = chance.random() < 0.6
+    if chance.random() < 0.3:
+        edit = draw_happening(chance, chance.choice(tuple(drift.DRIFT)))
+        happenings.insert(chance.randint(0, len(happenings)), edit)
+    return replace(story, happenings=tuple(happenings), follows_advice=follows_advice)
 
 
 def draw_story(seed):
@@ -141,6 +145,8 @@ def happen(owner, name, pick=0):
         owner.annotate("request", name)
     elif name in ACCEPTING:
         owner.annotate("accept", ACCEPTING[name])
+    elif name in drift.DRIFT:
+        drift.edit(owner, name)
     elif name in STORE:
         set_store(owner, is_down=STORE[name])
     elif name in QUOTAS:

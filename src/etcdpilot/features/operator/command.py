@@ -67,8 +67,8 @@ def operator() -> None:
 )
 @click.option(
     "--only",
-    type=click.Choice(["definition", "operator"]),
-    help="Only the definition of EtcdCluster, which needs an administrator, or only the rest.",
+    type=click.Choice(["definition", "roles", "operator"]),
+    help="Only the definition of EtcdCluster, its roles for users, or the rest. The first two need an administrator.",
 )
 def manifests(
     image: str | None,
@@ -85,10 +85,13 @@ def manifests(
         USUAL_NAMESPACE,
         operator_objects,
         own_namespace,
+        user_roles,
     )
 
-    objects = [] if only == "operator" else [definition()]
-    if only != "definition":
+    objects = [definition()] if only in (None, "definition") else []
+    if only in (None, "roles"):
+        objects += user_roles()
+    if only in (None, "operator"):
         if image is None:
             raise click.UsageError("The image of etcdpilot is missing. Name it: --image IMAGE")
         objects += [] if namespace else [own_namespace()]

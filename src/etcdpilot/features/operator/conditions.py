@@ -23,7 +23,9 @@ from etcdpilot.model.spec.resources import APPROVE, ResourceName
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.workflows.context.resources import last_valid_spec
 
-UNSEEN = dict.fromkeys(("workingVoters", "tolerance", "version", "leader", "members", "nextStep"))
+UNSEEN = dict.fromkeys(
+    ("workingVoters", "tolerance", "version", "leader", "members", "clientEndpoints", "nextStep")
+)
 MOST_PROBLEMS = 40  # of errors, and of warnings: a resource must stay below 1.5 MB
 FOLLOW_NEXT_STEP = "Follow status.nextStep."
 Document = dict[str, Any]
@@ -161,12 +163,14 @@ def timestamp(moment: datetime) -> str:
 def with_conditions(
     before: Sequence[Document], new: Iterable[ResourceCondition], generation: int, now: datetime
 ) -> list[Document]:
-    """A condition keeps its time as long as it keeps its status."""
+    """A condition keeps its time as long as it keeps its status. The definition's defaults, which
+    are about no generation, have none."""
     found = {each["type"]: each for each in before}
     for each in new:
         status = "Unknown" if each.holds is None else str(each.holds)
         old = found.get(each.type, {})
-        since = old["lastTransitionTime"] if old.get("status") == status else timestamp(now)
+        is_same = old.get("status") == status and old.get("observedGeneration") != 0
+        since = old["lastTransitionTime"] if is_same else timestamp(now)
         found[each.type] = {
             "type": each.type,
             "status": status,

@@ -18,8 +18,29 @@ COLUMNS = (
 )
 
 
+def first_status() -> KubeObject:
+    """Return the status of a new resource. Without one, kstatus would take it for ready."""
+    conditions = [
+        {
+            "type": kind,
+            "status": holds,
+            "reason": "Pending",
+            "message": "No operator has seen this resource yet.",
+            "observedGeneration": 0,
+            "lastTransitionTime": "1970-01-01T00:00:00Z",
+        }
+        for kind, holds in (("Ready", "False"), ("Reconciling", "True"), ("Stalled", "False"))
+    ]
+    return {"observedGeneration": 0, "conditions": conditions}
+
+
 def definition() -> KubeObject:
-    status = {"description": "What the operator has seen and done.", "type": "object", **ANY}
+    status = {
+        "description": "What the operator has seen and done.",
+        "type": "object",
+        **ANY,
+        "default": first_status(),
+    }
     schema = {
         "description": "An etcd cluster. Deleting it deletes neither pods nor data.",
         "type": "object",

@@ -6,10 +6,11 @@ from contextlib import suppress
 
 from etcdpilot.features.operator import conditions
 from etcdpilot.features.operator.backup_status import write_protection
+from etcdpilot.features.operator.drift import client_endpoints, revert_drift
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.model.errors import Busy
+from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.status import status_of_cluster
@@ -36,7 +37,8 @@ async def run_with_status_updates(
 async def poll_status(
     report: ResourceReport, cluster: SelectedCluster, limit: asyncio.Timeout
 ) -> None:
-    """Write the status, and cancel a superseded step that lasts from one poll to the next."""
+    """Write the status, and cancel a superseded step that lasts from one poll to the next. Drift is
+    reverted here too, because clients cannot wait for the end of a backup."""
     while True:
         step = report.status.get("plan")
         await SystemClock().sleep(LOOK_SECONDS)
@@ -46,6 +48,8 @@ async def poll_status(
                 limit.reschedule(0)
                 return
             await write_status(report, cluster)
+        with suppress(EtcdpilotError):  # the next round reports it
+            await revert_drift(report, cluster)
 
 
 async def write_status(report: ResourceReport, cluster: SelectedCluster) -> None:
@@ -53,6 +57,7 @@ async def write_status(report: ResourceReport, cluster: SelectedCluster) -> None
     try:
         async with open_cluster(cluster.wanted, StateFolder(cluster.state)) as context:
             status = await status_of_cluster(context)
+        endpoints = {"clientEndpoints": await client_endpoints(cluster)}
     except Exception:  # the end of the round reports the cause, if it lasts
         unknown = conditions.unknown("CannotLook", "Available", "Degraded", "BackupReady")
         report.write(conditions.UNSEEN, *unknown)
@@ -62,4 +67,4 @@ async def write_status(report: ResourceReport, cluster: SelectedCluster) -> None
         report.end_outage()
     backup = conditions.backup_ready(cluster.wanted, status)
     judged = report.judge(status.quorum, status.alarms)
-    report.write(conditions.cluster_fields(status), backup, *judged)
+    report.write(conditions.cluster_fields(status) | endpoints, backup, *judged)

@@ -9,6 +9,7 @@ from etcdpilot.model.spec.pods import GROUP
 NAME = "etcdpilot-operator"
 USUAL_NAMESPACE = "etcdpilot"
 METRICS_PORT = 8080
+HEALTH_PATH = "/healthz"
 FOLDER = "/work"
 LABELS = {"app.kubernetes.io/name": NAME}
 
@@ -26,14 +27,28 @@ RULES = (
     ("", "persistentvolumeclaims", "get list watch create patch"),
     ("", "secrets", "get create update patch delete"),
     ("", "configmaps", "get create patch delete"),
-    ("", "services", "get create patch delete"),
+    ("", "services", "get list watch create patch delete"),
+    ("discovery.k8s.io", "endpointslices", "list"),
     ("apps", "statefulsets", "get list create patch delete"),
     ("apps", "deployments", "get patch"),  # the `workloads` of consumers
     ("apps", "daemonsets", "get patch"),
-    ("policy", "poddisruptionbudgets", "get list create patch delete"),
+    ("policy", "poddisruptionbudgets", "get list watch create patch delete"),
     ("coordination.k8s.io", "leases", "get create update delete"),
 )
 ELECTION = (("coordination.k8s.io", "leases", "get create update"),)
+# For the users of a namespace, by the built-in roles that include them. Only the operator writes
+# the status, which has the approved plan and the last valid spec.
+USER_RULES = {
+    "view": (
+        (GROUP, "etcdclusters", "get list watch"),
+        (GROUP, "etcdclusters/status", "get"),
+        (GROUP, "etcdclusters/scale", "get"),
+    ),
+    "edit": (
+        (GROUP, "etcdclusters", "create update patch delete deletecollection"),
+        (GROUP, "etcdclusters/scale", "update patch"),
+    ),
+}
 
 
 def lease_name(watched: tuple[str, ...]) -> str:
@@ -62,6 +77,26 @@ def metadata(name: str, namespace: str) -> KubeObject:
     return {"name": name, **({"namespace": namespace} if namespace else {}), "labels": dict(LABELS)}
 
 
+def as_rules(rules: tuple[tuple[str, str, str], ...]) -> list[KubeObject]:
+    return [
+        {"apiGroups": [group], "resources": [resource], "verbs": verbs.split()}
+        for group, resource, verbs in rules
+    ]
+
+
+def user_roles() -> Iterator[KubeObject]:
+    """They are bound to nobody. Kubernetes adds `view` to `edit`, and `edit` to `admin`."""
+    for role, rules in USER_RULES.items():
+        labels = {f"rbac.authorization.k8s.io/aggregate-to-{role}": "true"}
+        about = {"name": f"{NAME}-{role}", "labels": LABELS | labels}
+        yield {
+            "apiVersion": RBAC,
+            "kind": "ClusterRole",
+            "metadata": about,
+            "rules": as_rules(rules),
+        }
+
+
 def permissions(
     name: str, place: str, rules: tuple[tuple[str, str, str], ...], home: str
 ) -> Iterator[KubeObject]:
@@ -71,10 +106,7 @@ def permissions(
         "apiVersion": RBAC,
         "kind": role,
         "metadata": metadata(name, place),
-        "rules": [
-            {"apiGroups": [group], "resources": [resource], "verbs": verbs.split()}
-            for group, resource, verbs in rules
-        ],
+        "rules": as_rules(rules),
     }
     yield {
         "apiVersion": RBAC,
@@ -104,7 +136,18 @@ def deployment(
             {"name": SAFE, "value": FOLDER},  # its mode is 0777, but nobody else is in this pod
         ],
         "ports": [{"name": "metrics", "containerPort": METRICS_PORT}],
+        "startupProbe": {
+            "tcpSocket": {"port": "metrics"},
+            "periodSeconds": 5,
+            "failureThreshold": 120,
+        },
         "readinessProbe": {"tcpSocket": {"port": "metrics"}},
+        "livenessProbe": {
+            "httpGet": {"path": HEALTH_PATH, "port": "metrics"},
+            "periodSeconds": 30,
+            "timeoutSeconds": 20,
+            "failureThreshold": 4,
+        },
         "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}},
         "securityContext": {
             "allowPrivilegeEscalation": False,

@@ -1,18 +1,24 @@
-"""The operator's metrics. Those of a cluster repeat the status of its resource."""
+"""The operator's liveness and metrics. Those of a cluster repeat the status of its resource."""
 
+import asyncio
+import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import datetime
-from typing import Any
+from typing import Any, NoReturn
+from wsgiref.simple_server import WSGIServer
+from wsgiref.types import StartResponse, WSGIEnvironment
 
-from prometheus_client import CollectorRegistry, start_http_server
+from prometheus_client import CollectorRegistry, make_wsgi_app, start_http_server
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from etcdpilot.features.operator.agenda import RoundResult
+from etcdpilot.features.operator.manifests import HEALTH_PATH
 from etcdpilot.model.errors import SpecError
 
 PREFIX = "etcdpilot_operator_"
+BEAT_SECONDS, STUCK_SECONDS = 5.0, 120.0
 CLUSTER = ("namespace", "name")
 NUMBERS = {
     "voters": ("voters", "Members that vote."),
@@ -33,6 +39,14 @@ class OperatorMetrics(Collector):
         self.rounds = Counter({"settled": 0, "unsettled": 0})
         self.cpu = 0.0
         self.outdated: dict[str, object] = {}  # statuses that a round has failed to renew
+        self.last_beat = time.monotonic()
+
+    async def beat(self) -> NoReturn:
+        """Show that the supervisor's loop turns. Rounds are other processes, so however long a step
+        takes, it does not delay this."""
+        while True:
+            self.last_beat = time.monotonic()
+            await asyncio.sleep(BEAT_SECONDS)
 
     def count(self, key: str, result: RoundResult, now: float) -> None:
         self.rounds["settled" if result.settled else "unsettled"] += 1
@@ -84,14 +98,26 @@ def gauge(name: str, text: str, values: dict[str, Any]) -> GaugeMetricFamily:
     return found
 
 
-def serve_metrics(metrics: OperatorMetrics, address: str, port: int) -> None:
+def serve_metrics(metrics: OperatorMetrics, address: str, port: int) -> WSGIServer:
     registry = CollectorRegistry()
     registry.register(metrics)
+    metrics_page = make_wsgi_app(registry)
+
+    def answer(request: WSGIEnvironment, begin: StartResponse) -> Iterable[bytes]:
+        if request["PATH_INFO"] != HEALTH_PATH:
+            page: Iterable[bytes] = metrics_page(request, begin)
+            return page
+        is_stuck = time.monotonic() - metrics.last_beat > STUCK_SECONDS
+        begin("503 Service Unavailable" if is_stuck else "200 OK", [("Content-Type", "text/plain")])
+        return [b"the loop of the operator is stuck\n" if is_stuck else b"ok\n"]
+
     try:
-        start_http_server(port, address, registry)
+        server, _ = start_http_server(port, address, registry)
     except OSError as error:
         raise SpecError(
             f"Cannot serve the metrics on port {port} of {address}.",
             why=f"{error.strerror}.",
             remedy="Pass another --metrics-port or --metrics-address.",
         ) from None
+    server.set_app(answer)
+    return server

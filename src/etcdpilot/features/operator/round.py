@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from math import inf
 from pathlib import Path
 
 from etcdpilot.clusterfile.resource import revision_of
@@ -19,11 +20,13 @@ from etcdpilot.features.operator import backup_status, conditions, on_demand, pr
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
 from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem
+from etcdpilot.features.operator.drift import client_endpoints, revert_drift
 from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.first_start import settle_first_start
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.lookout import run_with_status_updates, write_status
+from etcdpilot.features.operator.readiness import expects_endpoints
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.features.operator.sources import newest_restore
@@ -67,6 +70,7 @@ from etcdpilot.workflows.upkeep.unattended import Proposed
 
 SILENT_SECONDS = 3600  # without a step, a round is killed
 RECORDER_SECONDS = 15.0  # between rounds, while a recorder starts
+ENDPOINT_SECONDS = 3.0  # the same, while Kubernetes may still add the endpoints
 PASSING = (Busy, StalePlanError)
 
 
@@ -124,6 +128,7 @@ class Round:
     image: str
     invalid: SpecError | None = None  # then `cluster` is that of the last valid spec
     problems: list[StatusProblem] = field(default_factory=list)
+    failed_reverts: list[StatusProblem] = field(default_factory=list)  # they hold up nothing
     waits_for: str = ""  # another command, or a new plan
     changed: bool = False
     failed_request: str = ""
@@ -143,6 +148,9 @@ class Round:
             report.write({"validSpec": spec, "validGeneration": report.generation})
         if self.is_new or is_paused(report.resource):
             report.write({"setback": None, "requestSetback": None})
+        with self.noting("RevertFailed"):
+            await revert_drift(report, self.cluster)
+        self.failed_reverts, self.problems = self.problems, []
         with self.noting("RoundFailed"):
             work = self.work_in_pause() if is_paused(report.resource) else self.work()
             await run_with_status_updates(work, report, self.cluster)
@@ -152,9 +160,10 @@ class Round:
             await backup_status.list_backups_if_due(report, self.cluster)
             return leave_alone(report, obstacle.reason, obstacle)
         is_settled = await self.publish() and not self.waits_for
+        due_in = ENDPOINT_SECONDS if expects_endpoints(report.status, datetime.now(UTC)) else inf
         if is_paused(report.resource):
-            return RoundResult(settled=not self.waits_for)
-        due_in = upkeep.due_in(self.cluster)
+            return RoundResult(settled=not self.waits_for, due_in=due_in)
+        due_in = min(due_in, upkeep.due_in(self.cluster))
         if report.condition("Recording")["reason"] == "Starting":
             due_in = min(due_in, RECORDER_SECONDS)
         return RoundResult(
@@ -212,6 +221,9 @@ class Round:
     async def review(self) -> None:
         """Bring the list of backups and the open problems up to date, after all changes."""
         await backup_status.list_backups_if_due(self.report, self.cluster)
+        if self.changed and "drift" in self.report.status:
+            with suppress(EtcdpilotError):  # the next round reports it
+                await revert_drift(self.report, self.cluster)
         await self.recheck_errors()
         is_due = upkeep.RoundUpkeep(self.report, self.cluster).is_diagnosis_due(await self.look())
         if is_due and self.has_formed() and not self.waits_for:
@@ -465,7 +477,7 @@ class Round:
         verdict = RoundVerdict(
             report.name,
             status,
-            self.problems,
+            [*self.problems, *self.failed_reverts],
             stored.errors,
             on_demand.task_problems(report),
             report.annotation(REQUEST),
@@ -483,6 +495,7 @@ class Round:
             "phase": "Paused" if verdict.is_paused else phase,
             "nextStep": for_reader(step, report.name) or None,
             "healthySince": healthy_since.isoformat() if status.healthy else None,
+            "clientEndpoints": await client_endpoints(self.cluster),
             "toolsImage": self.image or None,
             "failedRequest": self.failed_request or None,
         }

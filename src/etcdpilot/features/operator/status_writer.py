@@ -21,6 +21,7 @@ from etcdpilot.features.operator.conditions import (
 from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
+from etcdpilot.features.operator.readiness import readiness
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import EVENT, KubeObject
@@ -88,9 +89,12 @@ class ResourceReport:
 
     def write(self, fields: Mapping[str, Any], *new: ResourceCondition, version: str = "") -> None:
         """Only what differs. None removes a field. With a `version`, KubeConflict if the resource
-        has another one."""
+        has another one. `Ready`, `Reconciling` and `Stalled` follow from the rest in each write."""
         about, before = self.resource["metadata"], self.status.get("conditions", [])
-        merged = conditions.with_conditions(before, new, self.generation, datetime.now(UTC))
+        now = datetime.now(UTC)
+        merged = conditions.with_conditions(before, new, self.generation, now)
+        summary = readiness({**self.status, **fields, "conditions": merged}, self.generation)
+        merged = conditions.with_conditions(merged, summary, self.generation, now)
         wanted = {**fields, "conditions": merged}
         changed = {name: each for name, each in wanted.items() if each != self.status.get(name)}
         if not changed:

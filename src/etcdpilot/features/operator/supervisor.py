@@ -11,14 +11,15 @@ from typing import NoReturn
 
 from etcdpilot.features.operator.agenda import SETTLE_SECONDS, Agenda, RecorderAgenda, RoundOrder
 from etcdpilot.features.operator.backup_stream import wants_recorder
+from etcdpilot.features.operator.drift import version_of
 from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import lease_name
 from etcdpilot.features.operator.metrics import OperatorMetrics
 from etcdpilot.features.operator.workers import Nursery
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.errors import KubeFailed, KubeNotFound
-from etcdpilot.kube.interface import CLAIM, POD, KubeChange, KubeKind, KubeObject
+from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeNotFound
+from etcdpilot.kube.interface import BUDGET, CLAIM, POD, SERVICE, KubeChange, KubeKind, KubeObject
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import InternalError, SpecError
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, COMPONENT_LABEL
@@ -26,6 +27,7 @@ from etcdpilot.model.spec.resources import ANNOTATIONS, REQUEST
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER
 
 WATCH_AGAIN_SECONDS = 5.0
+FORBIDDEN_AGAIN_SECONDS = 60.0
 # Not the temporary pods: a round would wake itself with them.
 MEMBER_PODS = f"{CLUSTER_LABEL},{COMPONENT_LABEL}=member"
 
@@ -53,6 +55,8 @@ class Supervisor:
                 self.watch(ETCD_CLUSTER, namespace, "", self.note_resource),
                 self.watch(POD, namespace, MEMBER_PODS, self.note_part),
                 self.watch(CLAIM, namespace, CLUSTER_LABEL, self.note_part),
+                self.watch(SERVICE, namespace, CLUSTER_LABEL, self.note_part),
+                self.watch(BUDGET, namespace, CLUSTER_LABEL, self.note_part),
             )
         await asyncio.gather(*parts)
 
@@ -89,6 +93,8 @@ class Supervisor:
                     note(change)
             except KubeFailed as error:
                 log(f"cannot watch {kind.plural}, and tries again: {error.what} {error.why}")
+                if isinstance(error, KubeForbidden) and kind in (SERVICE, BUDGET):
+                    await asyncio.sleep(FORBIDDEN_AGAIN_SECONDS)  # the role of an earlier release
             await asyncio.sleep(WATCH_AGAIN_SECONDS)
 
     def note_resource(self, change: KubeChange) -> None:
@@ -114,7 +120,7 @@ class Supervisor:
         self.news.set()
 
     def note_part(self, change: KubeChange) -> None:
-        """A pod or a claim. New ones come from a round, or replace one that was deleted."""
+        """An object of a cluster. New ones come from a round, or replace one that was deleted."""
         about = change.object["metadata"]
         key = f"{about['namespace']}/{about['labels'][CLUSTER_LABEL]}"
         place = (change.object.get("kind", ""), key, about["uid"])
@@ -137,6 +143,9 @@ class Supervisor:
 
 
 def condition_of(part: KubeObject) -> tuple[object, ...]:
+    """Return what a round must see again if it changes."""
+    if part.get("kind") in (SERVICE.name, BUDGET.name):
+        return (version_of(part),)
     status = part.get("status", {})
     ready = [each["status"] for each in status.get("conditions", ()) if each["type"] == "Ready"]
     return status.get("phase"), ready, "deletionTimestamp" in part["metadata"]
@@ -154,10 +163,12 @@ async def supervise(
     working = asyncio.create_task(supervisor.work(leadership))
     for each in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(each, working.cancel)
+    beating = asyncio.create_task(metrics.beat())
     try:
         with suppress(asyncio.CancelledError):
             await working
     finally:
+        beating.cancel()
         nursery.kill()
         await nursery.process.wait()
         await leadership.resign()

@@ -106,6 +106,7 @@ class RoundUpkeep:
     def situation(self, status: Status) -> str:
         """Return a digest of what warnings depend on, as far as each round knows that anyway."""
         facts: list[object] = [self.report.generation, self.report.status.get("finishedRequest")]
+        facts += self.report.status.get("drift", ())
         facts += ((row.id, row.state, row.version) for row in status.members)
         facts += sorted(each.rule for each in status.findings)
         if backups := status.backups:

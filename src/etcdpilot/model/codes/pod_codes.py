@@ -71,4 +71,10 @@ POD_CODES: dict[str, Explanation] = {
         "The repaired data would be lost, or the cluster would stay down.",
         "Set the values in the message until the repair is done.",
     ),
+    "POD-012": Explanation(
+        "An object of the cluster has drifted",
+        "A Service or the disruption budget was edited or deleted, or a StatefulSet was edited. Only etcdpilot's fields count.",
+        "An edited Service can cut off all clients, and an edited budget can let a drain take the quorum.",
+        "Run `etcdpilot apply`. If an earlier release wrote the object, first run the command in the finding.",
+    ),
 }

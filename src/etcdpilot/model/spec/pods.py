@@ -17,7 +17,7 @@ DATA_LABEL = f"{GROUP}/data"  # of a claim: a `ClaimState`
 COMPONENT_LABEL = "app.kubernetes.io/component"
 
 OFFICIAL_IMAGE = "gcr.io/etcd-development/etcd"
-USUAL_TOOLS = "busybox:stable"
+USUAL_TOOLS = "docker.io/library/busybox:stable"  # CRI-O refuses a name without its registry
 CONTAINER, BINARIES = "etcd", "/usr/local/bin"
 CLIENT_PORT, PEER_PORT, METRICS_PORT = 2379, 2380, 2381
 VOLUME_PATH = "/var/lib/etcd"

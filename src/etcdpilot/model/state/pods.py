@@ -1,6 +1,7 @@
 """What Kubernetes says about a member in a pod, beyond what a host would."""
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.state.drift import Drift
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,3 +31,4 @@ class MemberPod:
     delay: str = ""  # what its pod waits for, by the events of Kubernetes
     is_outdated: bool = False  # its pod was made from other settings or CAs than the stored ones
     stranger: str = ""  # an object with one of its names that belongs to something else
+    drift: tuple[Drift, ...] = ()  # of its StatefulSet, and of the objects that all members share

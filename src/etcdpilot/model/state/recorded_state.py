@@ -168,6 +168,7 @@ class RecordedState:
     is_between_clusters: bool = False  # a restore has stopped the old one, the new one is not up
     all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones
     rollout: Rollout | None = None  # a rolling change that is unfinished, or has failed
+    has_open_operation: bool = False
 
     @property
     def former_ids(self) -> frozenset[str]:

@@ -14,6 +14,7 @@ from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeObject
 from etcdpilot.kube.objects import (
     BLOCKING_EVENTS,
+    IMAGE_FAILURES,
     failed_readiness,
     items,
     last_seen,
@@ -40,7 +41,6 @@ from etcdpilot.model.spec.pods import MEMBER_LABEL, PodsSpec, amount
 from etcdpilot.observing.pods.pod_groups import etcd_container, with_etcd, workload_of
 from etcdpilot.rendering.pods import voters_of
 
-NO_IMAGE = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
 LEAVES = re.compile(r"member\W+remove")
 STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
@@ -221,7 +221,7 @@ def is_node_silent(conditions: Mapping[str, KubeObject], events: Sequence[KubeOb
 def obstacle_of(status: KubeObject, *, is_etcd: bool) -> tuple[PodCondition, str] | None:
     waiting, ended = part(status, "state", "waiting"), part(status, "state", "terminated")
     reason = waiting.get("reason")
-    if reason in NO_IMAGE:
+    if reason in IMAGE_FAILURES:
         return PodCondition.NO_IMAGE, waiting.get("message") or str(reason)
     if reason in BLOCKED:
         return PodCondition.BLOCKED, waiting.get("message") or str(reason)

@@ -14,7 +14,7 @@ from etcdpilot.observing.pods.pod_settings import PodSettings
 
 TOGETHER = timedelta(seconds=30)  # one installation makes its claims within this time
 INHERITED = ("nodeName", "nodeSelector", "securityContext", "imagePullSecrets", "tolerations")
-GNU_TOOLS = "debian:stable-slim"
+GNU_TOOLS = "docker.io/library/debian:stable-slim"
 OFFICIAL_IMAGE = re.compile(r"/(coreos|etcd-development)/etcd[:@]")
 
 

@@ -40,6 +40,7 @@ from etcdpilot.planning.converge.consumers import (
     with_consumers,
 )
 from etcdpilot.planning.converge.differences import file_changes
+from etcdpilot.planning.converge.drift import drift_warnings
 from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
 from etcdpilot.planning.converge.existing_cluster import change_steps
 from etcdpilot.planning.converge.kubeadm_config import kubeadm_updates, kubeadm_warnings
@@ -234,6 +235,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
         yield from lost_warnings(inputs)
         yield from deleted_data_warnings(inputs)
         yield from place_warnings(inputs)
+        yield from drift_warnings(inputs)
     yield from given_warnings(inputs.recorded)
     yield from leaked_key_warnings(inputs)
     yield from kept_key_warnings(wanted, steps)

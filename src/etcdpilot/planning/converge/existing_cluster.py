@@ -23,6 +23,7 @@ from etcdpilot.planning.checks.last_runs import as_it_was, behind, files_as_they
 from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, renewals_of_leaving
 from etcdpilot.planning.checks.versions import install_steps, preparing_steps
 from etcdpilot.planning.converge import encryption, services
+from etcdpilot.planning.converge.drift import with_reverts
 from etcdpilot.planning.converge.members import leftovers, membership_steps, needs_binary, voting
 from etcdpilot.platforms.registry import platform_of
 
@@ -56,7 +57,7 @@ def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Itera
     old_files: Files = {}
     if not migrates:
         old_files = {name: files_as_they_were(name, run, before) for name, run in last_runs.items()}
-    changes = all_changes(before, files | old_files)
+    changes = with_reverts(before, all_changes(before, files | old_files))
     reasons = restart_reasons(before, changes)
     changes = without_untouched_adopted(before, changes, reasons)
 

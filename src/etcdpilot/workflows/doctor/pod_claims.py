@@ -1,8 +1,9 @@
-"""Looks at the claims for `status`: a member answers as usual after its claim is deleted."""
+"""Looks at claims and the client Service for `status`: the members answer as usual without them."""
 
 import asyncio
 
 from etcdpilot.drivers.pod_claims import Claim
+from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import CLAIM
@@ -26,3 +27,13 @@ async def may_lack_claims(wanted: ClusterSpec, members: int) -> bool:
     except (KubeFailed, TimeoutError):
         return True
     return len(claims) < members or any(Claim(each).is_going for each in claims)
+
+
+async def may_cut_off_clients(wanted: ClusterSpec) -> bool:
+    """Tell whether the client Service does not lead to the members, or cannot be read."""
+    shared = SharedObjects(wanted)
+    try:
+        async with asyncio.timeout(HOST_SECONDS):
+            return not shared.leads_to_members(await shared.client_service())
+    except (KubeFailed, TimeoutError):
+        return True

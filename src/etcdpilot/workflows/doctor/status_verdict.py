@@ -80,7 +80,7 @@ async def may_have_hidden_fault(status: Status, context: ClusterContext) -> bool
         await has_faulty_route(context)
         or await may_lack_data(status, context)
         or runs_on_deleted_data(context)
-        or await may_lose_volumes(status, context)
+        or await has_faulty_objects(status, context)
     )
 
 
@@ -183,13 +183,14 @@ def runs_on_deleted_data(context: ClusterContext) -> bool:
     return any_has_deleted_data([member.paths.data for member in context.wanted.members])
 
 
-async def may_lose_volumes(status: Status, context: ClusterContext) -> bool:
-    """Tell whether the PersistentVolumeClaim of a member may be missing, or being deleted."""
+async def has_faulty_objects(status: Status, context: ClusterContext) -> bool:
+    """Tell whether a claim may be missing or being deleted, or the client Service broken."""
     if status.is_missing or not context.wanted.abilities.provisions_volumes:
         return False
-    from etcdpilot.workflows.doctor.pod_claims import may_lack_claims
+    from etcdpilot.workflows.doctor.pod_claims import may_cut_off_clients, may_lack_claims
 
-    return await may_lack_claims(context.wanted, status.quorum.voters)
+    claims = may_lack_claims(context.wanted, status.quorum.voters)
+    return any(await asyncio.gather(claims, may_cut_off_clients(context.wanted)))
 
 
 async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+import json
+import re
+import shutil
+import subprocess
+
 import pytest
 import yaml
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from lab.hosts.kubernetes.helm import helm, needs_helm
+from etcdpilot.features.operator.manifests import RULES
+from etcdpilot.model.spec.pods import USUAL_TOOLS
+from etcdpilot.observing.pods.pod_volumes import GNU_TOOLS
+from lab.hosts.kubernetes.helm import CHART, PROGRAM, helm, needs_helm
+from lab.support.paths import ROOT
 
 IMAGE = "example.com/etcdpilot:1"
 
@@ -32,6 +41,7 @@ def by_name(objects) -> dict[tuple[str, ...], dict]:
         ((), ()),
         (("--pull-secret", "login"), ("--set", "imagePullSecrets[0].name=login")),
         (("--watch", "ops"), ("--set", "watch={ops}")),
+        (("--watch", "ops"), ("--set", "watch=ops")),
         (("--watch=b", "--watch=a", "--only=operator"), ("--set=watch={b,a},definition=false",)),
     ],
 )
@@ -52,7 +62,7 @@ def test_the_chart_passes_helms_checks_and_asks_for_its_image():
 def test_the_operator_can_neither_edit_a_spec_nor_delete_a_volume():
     verbs = {
         resource: set(rule["verbs"])
-        for each in printed()
+        for each in printed("--only", "operator")
         for rule in each.get("rules", ())
         for resource in rule["resources"]
     }
@@ -61,10 +71,120 @@ def test_the_operator_can_neither_edit_a_spec_nor_delete_a_volume():
     assert "*" not in {*verbs, *(verb for each in verbs.values() for verb in each)}
 
 
-def test_for_one_namespace_only_the_definition_needs_an_administrator():
+def test_for_one_namespace_only_the_definition_and_its_roles_need_an_administrator():
     objects = printed("--namespace", "shop", "--watch", "shop")
-    outside = [each["kind"] for each in objects if each["metadata"].get("namespace") != "shop"]
-    assert outside == ["CustomResourceDefinition"]
+    outside = [each for each in objects if each["metadata"].get("namespace") != "shop"]
+    assert outside == [*printed("--only", "definition"), *printed("--only", "roles")]
+
+
+def test_the_roles_for_users_are_bound_to_nobody_and_cover_only_the_resource():
+    roles = printed("--only", "roles")
+    assert [each["kind"] for each in roles] == ["ClusterRole", "ClusterRole"]
+    view, edit = ({x["resources"][0]: set(x["verbs"]) for x in each["rules"]} for each in roles)
+    assert set.union(*view.values()) == {"get", "list", "watch"}
+    assert set(edit) == {"etcdclusters", "etcdclusters/scale"}
+    assert all(each.startswith("etcdclusters") for each in view)
+    bound = {each["roleRef"]["name"] for each in printed() if "roleRef" in each}
+    assert bound.isdisjoint(each["metadata"]["name"] for each in roles)
+
+
+def test_the_guide_explains_each_right_of_the_operator():
+    guide = (ROOT / "docs/deploy/operator.md").read_text()
+    table = guide.partition("### What the operator may do")[2].partition("###")[0]
+    rows = re.findall(r"^\| (`.*?) \| (.*?) \|", table, re.MULTILINE)
+    explained = {name: verbs for names, verbs in rows for name in re.findall("`(.*?)`", names)}
+    assert explained == {resource: verbs.replace(" ", ", ") for _, resource, verbs in RULES}
+
+
+def rendered_with(values, tmp_path) -> dict[tuple[str, ...], dict]:
+    (tmp_path / "values.json").write_text(json.dumps({"image": IMAGE} | values))
+    rendered = helm("template", "-n", "ops", "-f", str(tmp_path / "values.json"))
+    assert rendered.returncode == 0, rendered.stderr
+    return by_name(filter(None, yaml.safe_load_all(rendered.stdout)))
+
+
+DEPLOYMENT = ("Deployment", "ops", "etcdpilot-operator")
+
+
+@needs_helm
+def test_each_value_reaches_its_place_but_none_changes_the_selector(tmp_path):
+    of_pod = {
+        "priorityClassName": "high",
+        "affinity": {"nodeAffinity": {}},
+        "topologySpreadConstraints": [{"maxSkew": 1}],
+    }
+    values = {
+        "replicas": 2,
+        "imagePullPolicy": "Always",
+        "userRoles": False,
+        "commonLabels": {"team": "db", "app.kubernetes.io/name": "other"},
+        "commonAnnotations": {"note": 'a: "b"\n<c>'},
+        "podLabels": {"team": "pods"},
+        "podAnnotations": {"port": 8080, "size": 10_000_000, "scrape": False},
+        "livenessProbe": {"periodSeconds": 60},
+        "startupProbe": {"enabled": False},
+    }
+    objects = rendered_with(values | of_pod, tmp_path)
+    spec = objects[DEPLOYMENT]["spec"]
+    pod, (container,) = spec["template"], spec["template"]["spec"]["containers"]
+    assert (spec["replicas"], container["imagePullPolicy"]) == (2, "Always")
+    assert of_pod.items() <= pod["spec"].items()
+    assert pod["metadata"]["labels"] == spec["selector"]["matchLabels"] | {"team": "pods"}
+    texts = {"port": "8080", "size": "10000000", "scrape": "false"}
+    assert pod["metadata"]["annotations"] == values["commonAnnotations"] | texts
+    assert container["livenessProbe"]["periodSeconds"] == 60
+    assert "httpGet" in container["livenessProbe"] and "startupProbe" not in container
+    assert "limits" not in container["resources"]
+    assert ("ClusterRole", "", "etcdpilot-operator-view") not in objects
+    for (kind, *_), each in objects.items():
+        if kind != "CustomResourceDefinition":
+            assert each["metadata"]["labels"]["team"] == "db"
+            assert each["metadata"]["annotations"] == values["commonAnnotations"]
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    "values",
+    [
+        dict.fromkeys(("watch", "definition", "imagePullSecrets", "nodeSelector", "resources")),
+        {"watch": "", "definition": "yes", "nodeSelector": [], "tolerations": {}, "resources": {}},
+        {"watch": [123, "a"], "global": {"x": 1}, "enabled": True, "imagePullSecrets": False},
+    ],
+)
+def test_values_that_worked_without_a_schema_still_do(values, tmp_path):
+    assert DEPLOYMENT in rendered_with(values, tmp_path)
+
+
+@needs_helm
+def test_the_values_of_the_first_chart_give_the_same_objects(tmp_path):
+    """With `--reuse-values`, they take the place of today's defaults."""
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    today = yaml.safe_load((CHART / "values.yaml").read_text())
+    first = ("watch", "definition", "imagePullSecrets", "nodeSelector", "tolerations", "resources")
+    (chart / "values.yaml").write_text(yaml.safe_dump({key: today[key] for key in first}))
+    words = ("template", f"--set=image={IMAGE}")
+    assert subprocess.check_output([PROGRAM, *words, chart], text=True) == helm(*words).stdout
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    "value", ["replicas=two", "tolerations=3", "watch={Team}", "livenessProbe.period=3"]
+)
+def test_a_wrong_value_is_refused_by_its_name(value):
+    refused = helm("template", f"--set=image={IMAGE},{value}")
+    assert refused.returncode and "/" + re.split("[.=]", value)[0] in refused.stderr
+
+
+@needs_helm
+def test_the_schema_and_the_notes_know_exactly_the_values():
+    values = yaml.safe_load((CHART / "values.yaml").read_text())
+    assert set(json.loads((CHART / "values.schema.json").read_text())["properties"]) == set(values)
+    notes = helm("install", "x", "--dry-run=client", f"--set=image={IMAGE},wach=a").stdout
+    assert re.findall(r"The value (\w+) is unknown", notes) == ["wach"]
+
+
+def test_the_default_images_name_their_registry():
+    assert all("." in each.partition("/")[0] and "/" in each for each in (USUAL_TOOLS, GNU_TOOLS))
 
 
 def test_a_namespace_is_printed_only_if_none_was_named():

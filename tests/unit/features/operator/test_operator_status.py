@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
+import urllib.request
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcdpilot.features.operator import election
+from etcdpilot.features.operator import election, metrics
 from etcdpilot.features.operator.backup_status import recording_condition
 from etcdpilot.features.operator.conditions import ResourceCondition, timestamp, with_conditions
+from etcdpilot.features.operator.definition import first_status
 from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.readiness import expects_endpoints, readiness
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.kube.errors import KubeConflict, KubeUnreachable
@@ -33,6 +36,44 @@ def test_a_condition_keeps_its_time_until_its_status_changes():
     same = after(after([], True, 0), True, 1)
     assert (same[0]["lastTransitionTime"], same[0]["reason"]) == ("2030-01-01T00:00:00Z", "Reason1")
     assert after(same, None, 2)[0]["lastTransitionTime"] == "2030-01-01T02:00:00Z"
+
+
+def test_a_condition_does_not_keep_the_time_of_the_definitions_default():
+    new = [ResourceCondition("Stalled", False, "Serving")]
+    conditions = with_conditions(first_status()["conditions"], new, 1, NOW)
+    assert conditions[-1]["lastTransitionTime"] == timestamp(NOW)
+
+
+def test_missing_endpoints_make_it_unready_and_are_soon_looked_for_again():
+    available = with_conditions([], [ResourceCondition("Available", True, "HasQuorum")], 1, NOW)
+    status = {"observedGeneration": 1, "appliedGeneration": 1, "clientEndpoints": 0}
+    summary = readiness(status | {"conditions": available}, 1)
+    assert [each.holds for each in summary] == [False, True, False]
+    status["conditions"] = with_conditions(available, summary, 1, NOW)
+    assert expects_endpoints(status, NOW)
+    assert not expects_endpoints(status, NOW + timedelta(minutes=5))
+
+
+async def test_the_liveness_probe_fails_only_while_the_loop_stands_still():
+    def answer(path: str) -> bytes:
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with direct.open(f"http://127.0.0.1:{server.server_port}{path}") as response:
+            return response.read()
+
+    operator = metrics.OperatorMetrics()
+    server = metrics.serve_metrics(operator, "127.0.0.1", 0)
+    operator.last_beat -= metrics.STUCK_SECONDS + 1
+    try:
+        with pytest.raises(OSError, match="503") as refused:
+            answer("/healthz")
+        refused.value.close()
+        beating = asyncio.create_task(operator.beat())
+        await asyncio.sleep(0)
+        beating.cancel()
+        assert answer("/healthz") == b"ok\n" and b"etcdpilot_operator_leader" in answer("/metrics")
+    finally:
+        server.shutdown()
+        server.server_close()
 
 
 def test_a_change_that_keeps_failing_is_tried_less_and_less_often():

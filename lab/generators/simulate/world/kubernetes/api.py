@@ -66,9 +66,11 @@ class MemoryKube:
         return copied(self.kubernetes.objects.get(kind.name, name, namespace))
 
     async def list(self, kind, namespace, *, labels="", fields=""):
+        kubernetes = self.kubernetes
+        is_derived = kind.name == "EndpointSlice"
         return [
             copied(each)
-            for each in self.kubernetes.objects.all(kind.name)
+            for each in (kubernetes.slices() if is_derived else kubernetes.objects.all(kind.name))
             if namespace in ("", each["metadata"].get("namespace"))
             and selects(labels, labels_of(each).get)
             and selects(fields, lambda path, each=each: field_of(each, path))

@@ -106,6 +106,20 @@ class Kubernetes:
                 return False
         return True
 
+    def slices(self):
+        """Yield the EndpointSlice of each Service."""
+        for service in self.objects.all("Service"):
+            selector = service["spec"].get("selector")
+            pods = (x for x in self.objects.all("Pod") if selector and has_labels(x, selector))
+            labels = {"kubernetes.io/service-name": name_of(service)}
+            yield {
+                "metadata": service["metadata"] | {"labels": labels},
+                "endpoints": [
+                    {"targetRef": {"name": name_of(x)}, "conditions": {"ready": is_ready(x)}}
+                    for x in pods
+                ],
+            }
+
     def is_misinformed(self):
         """For a while after its node has died, a pod is still ready, and counts for the budget."""
         ready = filter(is_ready, self.objects.all("Pod"))

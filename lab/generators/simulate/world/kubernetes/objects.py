@@ -111,7 +111,10 @@ class Objects:
     def apply(self, document):
         key = key_of(document)
         if key in self.stored:
-            written = self.replace(merged(self.stored[key], document, self.applied.get(key)))
+            after = merged(self.stored[key], document, self.applied.get(key))
+            if "selector" in document.get("spec", {}):  # it is replaced as a whole
+                after["spec"]["selector"] = document["spec"]["selector"]
+            written = self.replace(after)
         else:
             written = self.create(document)
         self.applied[key] = copied(document)
