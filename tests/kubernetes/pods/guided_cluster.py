@@ -180,7 +180,7 @@ def guided_cluster(namespace: Namespace, folder: Path) -> Iterator[GuidedCluster
     playground = namespace.playground
     with store_on_node(namespace, folder, "bucket", "other") as endpoint:
         in_the_lab = {
-            "registry.example.com/etcdpilot:0.1.0": playground.image(),
+            "registry.example.com/etcdpilot:0.2.0": playground.image(),
             "default/demo": f"{namespace.name}/demo",
             "https://s3.example.com": endpoint,
             "https://s3.example.net": endpoint,
