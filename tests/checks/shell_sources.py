@@ -38,6 +38,8 @@ class Source:
         names = dict(vars(import_module(self.module)))
         for node in self.nodes:
             if isinstance(node, ast.ImportFrom) and node.module.startswith("etcdpilot"):
+                if node.module == "etcdpilot.built_from":  # only a build has it
+                    continue
                 origin = __import__(node.module, fromlist=[each.name for each in node.names])
                 for each in node.names:
                     names.setdefault(each.asname or each.name, getattr(origin, each.name, None))
