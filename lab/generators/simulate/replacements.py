@@ -29,6 +29,7 @@ from etcdpilot.etcd import connections, dialer, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, lost_host_watch, ssh, wal_extent
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.kube import api_factory, port_forward
+from etcdpilot.libs import prompts
 from etcdpilot.libs.salvage import pipeline
 from etcdpilot.libs.snapshot import continuation
 from etcdpilot.model import member_refs
@@ -46,7 +47,7 @@ from etcdpilot.rendering import marker, process_options
 from etcdpilot.state import lease
 from etcdpilot.state.record_types import Stored
 from etcdpilot.workflows.backup import backups
-from etcdpilot.workflows.context import cluster_file, prompts
+from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.repair import loop
 from etcdpilot.workflows.timers import systemd_timer
 from lab.generators.simulate import company
