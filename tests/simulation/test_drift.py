@@ -83,7 +83,7 @@ def test_an_edit_of_an_earlier_releases_object_stays_until_the_printed_command_i
     for name in ("edit budget", "edit selector"):
         drift.edit(user, name)
     edited = specs(user), pods(user)
-    assert user.type("apply").code == 0 and (specs(user), pods(user)) == edited
+    assert "Nothing to do" in user.type("apply").text and (specs(user), pods(user)) == edited
     release = f"annotate --overwrite service/prod-client {WRITTEN_ANNOTATION}=revert"
     assert release in user.type("doctor").text and release in user.type("plan").text
 
