@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from etcdpilot.diagnosing.option_edits import change_options, target_of
-from etcdpilot.model.edits import Rejoin, member_edits
+from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
@@ -70,7 +70,7 @@ def setting(options, members=slice(None)):
     return lambda config: [
         edit
         for member in config.installed[members]
-        for edit in member_edits(change_options(member, options))
+        for edit in change_options(member, options).facts.edits
     ]
 
 

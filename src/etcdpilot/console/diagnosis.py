@@ -159,7 +159,15 @@ def tasks_for(findings: Sequence[Finding], diagnosis: Diagnosis) -> Remedy:
     remedies = [left_to_do(finding, step, manager) for finding in findings]
     if step is not None and REPAIR in next_action(step).commands:
         remedies = [without_repair(each) for each in remedies if each != step.remedy]
-    return Remedy(*dict.fromkeys(remedies))
+    joined = Remedy(*dict.fromkeys(remedies))
+    places = [name for finding in findings for name in re.split(", | and ", finding.where)]
+    if len(places) < 2:
+        return joined
+    from etcdpilot.console.shared_steps import once_for_all
+
+    hosts = {each.location.host for each in diagnosis.evidence.starts}
+    hosts.update(each.host for each in diagnosis.evidence.installed)
+    return once_for_all(joined, places, hosts)
 
 
 def without_repair(remedy: Remedy) -> Remedy:

@@ -72,12 +72,16 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     is_variant = is_variant and failed.verb not in DISCARDING  # these depend on the others
     if advised and is_variant and not cluster.wanted.names <= set(advised.values_of("--lost")):
         return  # it asks for a decision about the command that the user has chosen
+    if "topic" in error.facts:
+        return  # it is a question, and names its answers
     import asyncio
 
-    from etcdpilot.workflows.repair.advice import advise
+    from etcdpilot.model.step_wording import add_step
+    from etcdpilot.workflows.repair.advice import step_after
 
     try:
-        asyncio.run(advise(error, cluster, failed))
+        if step := asyncio.run(step_after(error, cluster, needs_start=advised == Command("up"))):
+            add_step(error, step, failed)
     except (EtcdpilotError, KeyboardInterrupt):
         return  # the first error matters more
     except Exception as bug:

@@ -118,5 +118,5 @@ def start_text(new: Newcomer) -> str:
         if member.files and new.peer_url in member.urls("initial-advertise-peer-urls"):
             joining = {key: x for key, x in options(new) if not key.endswith("-urls")}
             start = f"Start it with an empty data directory. {again}"
-            return shown(Remedy(change_options(member, joining), start))
+            return shown(Remedy(change_options(member, joining).advice, start))
     return "\n".join(["", *start_instructions(new), "", again])

@@ -131,7 +131,8 @@ def left_to_do(finding: Finding, step: NextStep | None, manager: Manager) -> Rem
     diffs = [each for each in notes.edits if isinstance(each, FileEdit)]  # they show the cause
     if any(isinstance(each, Rejoin) for each in notes.edits):  # it needs fewer than a person does
         diffs = [each for each in diffs if each in step.remedy.edits]
-    return Remedy(None if finding.remedy == step.remedy else notes, *diffs, edits=notes.edits)
+    own = None if finding.remedy == step.remedy else notes
+    return Remedy(own, *(each.wording for each in diffs), edits=notes.edits)
 
 
 def next_step_text(step: NextStep) -> str:

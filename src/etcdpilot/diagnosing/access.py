@@ -3,12 +3,13 @@
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, members_of, statuses_of
 from etcdpilot.diagnosing.hosts import observed_hosts
 from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.option_edits import with_places
-from etcdpilot.diagnosing.options import is_on, options_of
+from etcdpilot.diagnosing.options import options_of
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -124,8 +125,7 @@ def differs_from_file(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "Authentication is not as the cluster file says.",
             " ".join(desired.auth.sentences),
-            desired.auth.remedy,
-        )
+        ).with_fix(Fix(desired.auth.remedy, ailment=desired.auth.ailment))
 
 
 RULES = (denied, differs_from_file, open_to_every_client, open_to_peers, without_certificates)

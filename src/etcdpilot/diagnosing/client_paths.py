@@ -15,7 +15,7 @@ from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY, HTTP_URLS, PREFIX, is_o
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Store, serves_v2
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.facts import DRIFT
+from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import ClientApi, GatewayAnswer, GatewayState, Obstacle
@@ -78,9 +78,9 @@ def has_finding(evidence: ClusterEvidence, rule: str, member: str) -> bool:
     return any(each.rule == rule and each.where == member for each in evidence.findings)
 
 
-def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> Advice:
+def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> Advice | Fix:
     if evidence.managed:
-        return DRIFT.steps(
+        return DRIFT.fix_in_steps(
             f"Set `{option}: {value}` under etcd.options in the cluster file, then run"
         )
     if edits := restart_with({option: value}, evidence):
@@ -109,8 +109,7 @@ def gateway_off(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed(names),
         f"The HTTP gateway is off: {gateways[names[0]].prefix}/… answers 404.",
         cause + who_fails(evidence),
-        setting(evidence, names[0], ENABLE_GATEWAY, "true"),
-    )
+    ).with_fix(setting(evidence, names[0], ENABLE_GATEWAY, "true"))
 
 
 def only_grpc(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -271,7 +270,7 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 f"The member advertises {quoted(url)} to clients, but {obstacle.value}. It answers at {member.url}.",
                 "Clients that take their endpoints from the member list cannot use it, such as Patroni and "
                 "`etcdctl --cluster`.",
-                DRIFT.steps("Give it the URLs of the cluster file")
+                DRIFT.fix_in_steps("Give it the URLs of the cluster file")
                 if evidence.managed and obstacle is not Obstacle.NOT_WHITELISTED
                 else correction(MemberUrl.parse(url), obstacle, member, listening, evidence),
             )
@@ -322,7 +321,7 @@ def correction(
     member: MemberEvidence,
     listening: tuple[MemberUrl, ...],
     evidence: ClusterEvidence,
-) -> Advice:
+) -> Advice | Fix:
     """The host stays: the one that etcdpilot has used may work only from here. So do the member's
     other URLs."""
     if obstacle in OF_MEMBERS:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.code_names import (
     BROKEN_CLIENT_URL,
     DIFFERENT_TIMEOUTS,
@@ -24,7 +24,7 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
-from etcdpilot.model.facts import DRIFT, FindingFacts
+from etcdpilot.model.facts import BLOCKED, DRIFT, UNDECIDED, Ailment, AilmentKind, FindingFacts, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.next_step import USE_REPAIR
@@ -41,6 +41,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
 STARTING_SECONDS = 2.0  # until a new process with a small database listens and is connected
+BY_REPAIR = Fix(USE_REPAIR, ailment=UNDECIDED)  # the rule table says how
 
 # Their remedy is another release of etcd, or another option.
 ABOUT_RELEASES = frozenset({RELEASE_HAS_BUGS, UNFINISHED_UPGRADE, RELEASE_UNMAINTAINED})
@@ -252,15 +253,20 @@ def has_steps_to_judge(findings: Iterable[Finding], evidence: ClusterEvidence) -
 
 def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
     """Make the critical finding for a stopped member whose data is `what`: missing, or old."""
-    command = Command("member replace {}", name)
-    replacement = "Replace it; it copies the data from the others: " + command
+    replacement = Ailment(AilmentKind.SPOILED, name).fix(
+        "Replace it; it copies the data from the others"
+    )
     return Finding.critical(
         "DATA-001",
         name,
         f"The member is down, and its data is {what}.",
         "If it started like this, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
-        Remedy(f"Do not start {name}.", replacement if quorum.holds else USE_REPAIR),
+        Fix(f"Do not start {name}.", replacement if quorum.holds else BY_REPAIR),
     )
+
+
+def is_on(options: Mapping[str, str], name: str) -> bool:
+    return options.get(name, "false").lower() in ("true", "1", "t")
 
 
 def statuses_of(evidence: ClusterEvidence) -> dict[str, MemberStatus]:
@@ -282,7 +288,9 @@ def refusal_finding(refusal: Refusal) -> Finding:
     """Turn a reason why `apply` would be refused into an error finding about the cluster."""
     rule = refusal.invariant or "TOOL-003"
     finding = Finding.error(rule, CLUSTER, refusal.what, refusal.why, refusal.remedy)
-    return replace(finding, facts=FindingFacts(refusal.ailment, promise=refusal.invariant))
+    return replace(
+        finding, facts=FindingFacts(refusal.ailment or BLOCKED, promise=refusal.invariant)
+    )
 
 
 def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
@@ -335,12 +343,13 @@ def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence)
     return [each.reworded(workable(each.remedy, first)) for each in fitted]
 
 
-def replacement_advice(evidence: ClusterEvidence, name: str) -> Remedy:
+def replacement_advice(evidence: ClusterEvidence, name: str) -> Fix:
     """Advise replacing a member whose data cannot be trusted with an empty one."""
-    begin: Advice = "Replace it"
+    begin = "Replace it"
     if not evidence.managed:  # there, a member that answers is not replaced
         begin = instruct("Stop its etcd, then replace it", Act.STOP, on=[name])
-    return begin + " with an empty member: " + Command("member replace {}", name)
+    spoiled = Ailment(AilmentKind.SPOILED, name)
+    return Fix(begin + " with an empty member: " + spoiled.command, ailment=spoiled)
 
 
 def shared_places(
@@ -366,7 +375,7 @@ def shared_places(
             )
 
 
-def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Remedy | None:
+def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Fix | None:
     """Advise `apply` if its plan would pause this member, as for a restart with other options.
 
     `lead` goes before the advice. Return None if it would not, or there is no cluster file.
@@ -377,5 +386,5 @@ def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Rem
         return None
     steps = (each.step for each in evidence.desired.plan.steps)
     if any(member in step.hosts and Trait.PAUSES_MEMBER in step.traits for step in steps):
-        return DRIFT.steps(f"{lead}Restart the member with the options of the cluster file")
+        return DRIFT.fix_in_steps(f"{lead}Restart the member with the options of the cluster file")
     return None

@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.option_edits import recreation
 from etcdpilot.diagnosing.unkept_data import with_unkept_data
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Command, Remedy
@@ -18,7 +17,6 @@ from etcdpilot.model.code_names import (
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
 )
-from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -43,7 +41,7 @@ def for_containers(found: list[Finding], evidence: ClusterEvidence) -> list[Find
     found = with_unkept_data(with_removed_containers(found, evidence), evidence)
     for member in evidence.installed:
         if engine := member.engine:
-            found = [in_its_words(with_run(x, engine, member), engine, member) for x in found]
+            found = [in_its_words(x, engine, member) for x in found]
     return found
 
 
@@ -101,17 +99,6 @@ def blocked_by_members(evidence: ClusterEvidence) -> Iterator[Finding]:
                     f"If the container is a separate etcd that you need, remove port {port} from its `ports` or `-p`, "
                     "or publish another one. Containers on its network need neither. Then bring it up again.",
                 )
-
-
-def with_run(finding: Finding, engine: Engine, member: InstalledMember) -> Finding:
-    """Replace the general advice to create a container again with its exact `docker run`."""
-    remedy = Remedy(finding.remedy)
-    edits = [x for x in remedy.edits if isinstance(x, FileEdit) and x.target.is_for(member)]
-    if engine.service or not edits or not (command := recreation(engine, edits)):
-        return finding
-    vague = replace(engine, folders=()).with_changes.lines()
-    lines = (command if line in vague[:1] else line for line in remedy.lines())
-    return finding.reworded(Remedy(*lines, edits=remedy.edits))
 
 
 def in_its_words(finding: Finding, engine: Engine, member: InstalledMember) -> Finding:

@@ -18,7 +18,7 @@ from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, Remedy, in
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Difference, Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
-from etcdpilot.model.facts import FRAGMENTED
+from etcdpilot.model.facts import FRAGMENTED, FULL, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
@@ -144,10 +144,7 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"The cluster refuses writes, because a database was full (alarm NOSPACE). Sizes: {sizes}.",
             f"{history} A larger or emptier disk does not help. The limit is the quota of the database, "
             "`quota-backend-bytes`.".lstrip(),
-            Remedy(
-                "Make room in the database, and allow writes again: " + Command("recover nospace"),
-                prevention,
-            ),
+            Fix(FULL.fix("Make room in the database, and allow writes again"), prevention),
         )
     unknown = [as_hex(alarm.member_id) for alarm in alarms if is_of_non_member(alarm, evidence)]
     if unknown:
@@ -156,7 +153,7 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"The cluster refuses writes because of an alarm NOSPACE of {listed(tuple(unknown))}, which is not a member.",
             "The alarm came with a backup that was taken while the database was full.",
-            "Free space and disarm it: " + Command("recover nospace"),
+            FULL.fix("Free space and disarm it"),
         )
 
 
@@ -249,17 +246,17 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     may_be_free = has_much_free_space(name, status, evidence) or not status.db_size_in_use
     unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
     if may_be_free:
-        remedy: Advice = FRAGMENTED.advice("Reclaim the free space")
+        remedy: Advice | Fix = FRAGMENTED.fix("Reclaim the free space")
     elif evidence.contents == NOT_ASKED:
         purpose = "To see whether keys or their history fill it, and what frees enough:"
-        remedy = Remedy(purpose, Command("doctor --deep"))
+        remedy = Fix(purpose, Command("doctor --deep"))
     else:
         quota = quota_of(name, status, evidence) or 0
         remedy = room_remedy(evidence.contents, status.most_in_use, quota, evidence.wanted)
     sizes = size_and_quota(name, status, evidence)
     what = f"The database file takes {share:.0%} of its quota: {sizes}.{unused}"
     why = "When one member reaches its quota, the whole cluster refuses writes."
-    yield Finding("DATA-006", severity, name, what, why, remedy)
+    yield Finding("DATA-006", severity, name, what, why).with_fix(remedy)
 
 
 def has_much_free_space(name: str, status: MemberStatus, evidence: ClusterEvidence) -> bool:
@@ -286,7 +283,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed(tuple(worth)),
         f"Much of the database is free space: {sizes}.",
         "It counts towards the quota, and makes backups and restarts slower.",
-        FRAGMENTED.advice("Reclaim it, one member at a time"),
+        FRAGMENTED.fix("Reclaim it, one member at a time"),
     )
 
 

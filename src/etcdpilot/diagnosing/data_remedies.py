@@ -8,16 +8,24 @@ WAL has everything. No step deletes a file.
 
 import posixpath
 
-from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing, upgrade_first
+from etcdpilot.diagnosing.cluster_state import (
+    BY_REPAIR,
+    is_on,
+    members_of,
+    quorum_of,
+    standing,
+    upgrade_first,
+)
+from etcdpilot.diagnosing.manager_steps import on_host, reloading, start
 from etcdpilot.diagnosing.matched_members import MatchedMember, matched_members, may_vote
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
-from etcdpilot.diagnosing.options import is_on
+from etcdpilot.diagnosing.restart_steps import with_edits
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, is_outsider
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
+from etcdpilot.model.facts import Ailment, AilmentKind, Fix
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import USE_REPAIR
-from etcdpilot.model.repair_picture import Data, MemberPicture, Picture, Seat
+from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
@@ -33,43 +41,43 @@ LOOK_AT_ALL = Command("doctor --host HOST…")
 
 def data_remedy(
     member: FailedMember, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
-) -> Remedy:
+) -> Fix:
     fault = member.faults[-1].fault
     first = MOUNT_FIRST if fault is StartFault.LOST_DATA else ""
     if member.entry and not member.entry.client_urls and not evidence.managed:
         return joining(member, evidence, None)  # its new ID has acknowledged nothing
     if member.works and may_vote(member) and quorum_of(evidence).tolerance <= 0:
-        return still_needed(member, evidence)
+        return Fix(still_needed(member, evidence))
     forced = tuple(x.name for x in evidence.installed if is_on(x.options, "force-new-cluster"))
     if fault is StartFault.REMOVED and forced:
-        return Remedy(
+        return Fix(
             f"Keep its data. `force-new-cluster` of {listed(forced)} has removed it, and it may have writes "
             "that the new cluster lacks. Remove that option first. Then run: " + LOOK_AGAIN
         )
     if member.is_supported:
-        return Remedy(first, replacement(member, evidence))
+        return Fix(first, replacement(member, evidence))
     if evidence.managed:
-        return Remedy(first, f"Do not delete the data of {member.name}.", USE_REPAIR)
+        return Fix(first, f"Do not delete the data of {member.name}.", BY_REPAIR)
     if fault is StartFault.REMOVED:
-        return Remedy(
+        return Fix(
             "Do not start it with this data. Ask the remaining members how it can rejoin:",
             LOOK_AT_ALL,
         )
     if is_outsider(member, evidence):
         later = "Otherwise repair the others first. Then this says how it rejoins: " + LOOK_AGAIN
-        return Remedy(APART, replacement(member, evidence) if quorum_of(evidence).holds else later)
+        return Fix(APART, replacement(member, evidence) if quorum_of(evidence).holds else later)
     voters = [each for each in matched_members(evidence) if each.seat is Seat.VOTER]
-    if Picture(tuple(after_rebuilding(x, evidence) for x in voters), False).can_have_quorum:
+    beyond_repair = [x for x in voters if x.is_spoiled and not is_rebuildable(x, evidence)]
+    if 2 * len(beyond_repair) < len(voters):
         if can_be_rebuilt(member, evidence):
             return rebuilding(member, evidence)
-        return Remedy(first, waiting(member, failed, evidence))
+        return Fix(first, waiting(member, failed, evidence))
     spoiled = tuple(x.failed for x in voters if x.failed and x.failed.is_spoiled)
-    return Remedy(first, last_resort(member, spoiled, len(voters), evidence))
+    return Fix(first, last_resort(member, spoiled, len(voters), evidence))
 
 
-def after_rebuilding(member: MatchedMember, evidence: ClusterEvidence) -> MemberPicture:
-    is_curable = member.failed and can_be_rebuilt(member.failed, evidence)
-    return member.picture._replace(data=Data.UNKNOWN) if is_curable else member.picture
+def is_rebuildable(member: MatchedMember, evidence: ClusterEvidence) -> bool:
+    return member.failed is not None and can_be_rebuilt(member.failed, evidence)
 
 
 def is_dispensable(member: FailedMember, evidence: ClusterEvidence) -> bool:
@@ -105,24 +113,6 @@ def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def on_host(member: FailedMember) -> str:
-    return f"On {member.location.host}" if member.location.host else "On this machine"
-
-
-def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
-    """Without a quorum, a plain start of a unit would not return."""
-    if evidence.managed:
-        return Command("apply")
-    if member.examination.unit.properties and (member.examination.runs or not member.is_supported):
-        return Command.shell("systemctl restart --no-block {}", member.location.log.unit).doing(
-            Act.RESTART, on=[member.name]
-        )
-    manager = evidence.manager_of(member.location.name)
-    if isinstance(manager, K3s | Rancher) and not member.is_supported:
-        return manager.start_without_waiting
-    return manager.start
-
-
 def suffix(evidence: ClusterEvidence) -> str:
     return f"{evidence.now:%Y%m%dT%H%M%SZ}"
 
@@ -146,30 +136,30 @@ def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def replacement(member: FailedMember, evidence: ClusterEvidence) -> Fix:
     """The old ID leaves the cluster before the data is renamed, so it can never start empty."""
     name, entry = member.name, member.entry
     intro = what_the_others_have(member, evidence)
     if evidence.managed:
-        return f"{intro} Replace it; its data is renamed: " + Command("member replace {}", name)
+        return Ailment(AilmentKind.SPOILED, name).fix(f"{intro} Replace it; its data is renamed")
     failing = tuple(
         each.name
         for each in members_of(evidence)
         if each.entry != entry and each.is_voter and standing(each, evidence).has_failed
     )
     if failing and entry is not None:
-        return Remedy(
+        return Fix(
             f"{intro} But etcd accepts no new member while {listed(failing)} cannot be reached. Remove this one:",
             Command("member remove {}", name),
             "Repair the others. Then this says how it rejoins: " + LOOK_AGAIN,
         )
     if entry is None:
-        return Remedy(
+        return Fix(
             intro if member.faults[-1].fault is StartFault.FOREIGN_DATA else "",
             "If it was meant to leave, disable its service. Otherwise let it rejoin.",
             joining(member, evidence, adding(member)),
         )
-    return Remedy(
+    return Fix(
         f"{intro} Put an empty member in its place.",
         joining(member, evidence, Command("member replace {}", name)),
     )
@@ -195,13 +185,13 @@ def adding(member: FailedMember) -> Command:
     return Command("member add {} {}", member.location.name, member.location.peer_urls[0])
 
 
-def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | None) -> Remedy:
+def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | None) -> Fix:
     """`change` puts it into the member list; None if it is there already."""
     manager, name = evidence.manager_of(member.location.name), member.location.name
     if isinstance(manager, Embedded) and member.entry is None:
-        return manager.rejoining((name,))
+        return Fix(manager.rejoining((name,)))
     if manager.owns_members:
-        return Remedy(change or Command("member replace {}", member.name))
+        return Fix(change or Command("member replace {}", member.name))
     others = (each for each in entries_of(evidence) if each != member.entry)
     peers = [f"{each.name or 'NAME'}={url}" for each in others for url in each.peer_urls]
     own = member.entry.peer_urls if member.entry else member.location.peer_urls[:1]
@@ -219,24 +209,20 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     guessed_start = [ServiceEdit(target, member.location.log.unit, is_guess=True)]
     if (installed := installed_as(member.location, evidence)) and installed.can_rejoin_on_volume:
         intro = "This sets its data aside, and lets it rejoin with its present options:"
-        return Remedy(intro, Command("repair"), edits=[Rejoin(target, is_guess)])
-    return Remedy(
+        return Fix(intro, Command("repair"), edits=[Rejoin(target, is_guess)])
+    joining_options = change_options(installed, options)
+    return Fix(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),
-        Remedy(register, change) if change else "",
-        Remedy("Rename its data:", rename) if rename else "",
-        change_options(installed_as(member.location, evidence), options),
+        Fix(register, change) if change else "",
+        Fix("Rename its data:", rename) if rename else "",
+        joining_options,
         "Start it:",
         reloading(member),
-        manager.with_changes,
-        Remedy("When it runs, promote it:", Command("member promote")) if is_learner else "",
+        with_edits(manager, joining_options.facts.edits),
+        Fix("When it runs, promote it:", Command("member promote")) if is_learner else "",
         edits=[Rejoin(target, is_guess), *(guessed_start if may_be_retired else ())],
     )
-
-
-def reloading(member: FailedMember) -> Command | None:
-    is_unit = member.location.where.endswith(".service")
-    return Command.shell("systemctl daemon-reload") if is_unit else None
 
 
 def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
@@ -251,13 +237,13 @@ def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
     return is_database and bool(member.data.in_the_way) and not has_command
 
 
-def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Fix:
     """The WAL, which has its votes and what it has acknowledged, stays as it is."""
     moves = (
         Command.shell("mv -nT {} {}", path, aside(path, member, evidence)).doing(Act.RESTART)
         for path in member.data.in_the_way
     )
-    return Remedy(
+    return Fix(
         "Its WAL is intact and has every write, so etcd can rebuild the database. That loses nothing. "
         f"{on_host(member)}, rename what is in the way:",
         *moves,

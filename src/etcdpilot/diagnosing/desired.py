@@ -27,7 +27,7 @@ from etcdpilot.model.code_names import (
     STOPPED_FOR_MAINTENANCE,
     WOULD_LOSE_QUORUM,
 )
-from etcdpilot.model.facts import DRIFT
+from etcdpilot.model.facts import DRIFT, NOT_CREATED, Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
@@ -55,11 +55,11 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     if any(each.answers for each in evidence.members):
         what = "Members answer, but the state directory has no record of their cluster."
         why = "Its creation was interrupted, or it belongs to another state directory."
-        remedy = "Finish the creation, or find out whose it is: " + Command("apply")
+        remedy = NOT_CREATED.fix("Finish the creation, or find out whose it is")
     elif any(each.handshake or each.signs.client_port.accepts for each in evidence.members):
         what = "Something listens at the addresses of members, but the state directory has no record of their cluster."
         why = "It was built from another machine or directory, or its creation was interrupted."
-        remedy = Remedy(
+        remedy = Fix(
             "If it was built elsewhere, import its state:",
             Command("state import FILE"),
             "Otherwise, finish the creation:",
@@ -68,9 +68,9 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     else:
         what = "The cluster does not exist."
         why = "There is a cluster file, but its cluster was not created yet, or it was destroyed."
-        remedy = "Create it: " + Command("apply")
+        remedy = NOT_CREATED.fix("Create it")
         if stored := evidence.desired.stored_backups:
-            remedy = Remedy(stored, "For an empty cluster:", Command("apply"))
+            remedy = Fix(stored, "For an empty cluster:", Command("apply"))
     yield Finding.error("TOOL-004", CLUSTER, what, why, remedy)
 
 
@@ -81,7 +81,9 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"{mention(verb)} is not finished.",
             "It has stopped the old cluster, and has not seen the new one start yet.",
-            Remedy("Unless it still runs, continue it:", Command.recorded(verb)),
+            Ailment(AilmentKind.UNFINISHED, verb=verb).fix_in_steps(
+                "Unless it still runs, continue it"
+            ),
         )
 
 
@@ -130,7 +132,7 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
     why = f"{mention('apply')} would begin with this step: {steps[0].title}."
     if interrupted := evidence.desired.interrupted:
         what = f"A change was interrupted at this step: {interrupted}."
-        yield Finding.error("TOOL-001", CLUSTER, what, why, DRIFT.advice("Finish it"))
+        yield Finding.error("TOOL-001", CLUSTER, what, why, DRIFT.fix("Finish it"))
     elif not (isinstance(steps[0], IssueOperatorCertificate) and has_expired(evidence)):
         what = "The cluster differs from its cluster file."
         remedy = Remedy(

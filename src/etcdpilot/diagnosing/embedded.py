@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, examination_of, quorum_of, statuses_of
-from etcdpilot.diagnosing.data_remedies import on_host
+from etcdpilot.diagnosing.manager_steps import on_host
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_members
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex

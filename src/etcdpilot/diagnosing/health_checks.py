@@ -8,9 +8,10 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import standings_of_voters
 from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.option_edits import file_edits
-from etcdpilot.model.advice import Remedy
+from etcdpilot.diagnosing.restart_steps import with_edits
 from etcdpilot.model.code_names import FAILING_HEALTH_CHECK
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.containers import Engine, EngineCheck
@@ -51,8 +52,8 @@ def unhealthy_container(
     elif engine.service:
         test = r"\1test: " + json.dumps(["CMD", *words]).replace("\\", r"\\")
         files = ServiceKey(files, "healthcheck").substituted(r"^( +)test:.*(\n\1[ -].*)*", test)
-    edits = file_edits(member, files, is_guess=True)
-    remedy = Remedy(task, *edits, "Then, one member at a time:", engine.with_changes)
+    edits = list(file_edits(member, files, is_guess=True))
+    remedy = Fix(task, *edits, "Then, one member at a time:", with_edits(engine, edits))
     return Finding.error(FAILING_HEALTH_CHECK, member.name, what, why, remedy)
 
 

@@ -26,6 +26,7 @@ from etcdpilot.model.code_names import (
     SPLIT_BRAIN,
 )
 from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin
+from etcdpilot.model.facts import UNDECIDED, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
@@ -107,7 +108,7 @@ def with_histories(earlier: list[Finding], evidence: ClusterEvidence) -> list[Fi
         return [*earlier, *alone_by_mistake(evidence)]
     split = split_finding(histories, evidence)
     if not evidence.managed:
-        split = split.instead(Remedy(split.remedy, edits=unwritten_strays(histories)))
+        split = split.with_fix(Fix(split.remedy, edits=unwritten_strays(histories)))
     by_hand_too = in_containers(evidence) or isinstance(evidence.manager, Embedded)
     findings = [split]
     apart = {member.name for member in evidence.members if may_serve_apart(member, evidence)}
@@ -204,9 +205,9 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     began_alone = copy.cluster_id == as_hex(cluster_id([copy.members[0].id]))
     own = ",".join(f"{copy.name}={url}" for url in copy.members[0].peer_urls)
-    shrink = restart_with({"initial-cluster": own}, evidence).parts  # only the user may decide
+    shrink = restart_with({"initial-cluster": own}, evidence).by_hand  # the user decides
     if evidence.rebuilt and evidence.rebuilt.left_out:
-        yield left_alone(copy.name, tuple(evidence.rebuilt.left_out), Remedy(shrink), evidence)
+        yield left_alone(copy.name, tuple(evidence.rebuilt.left_out), shrink, evidence)
         return
     staying_alone = None
     if shrink and evidence.installed[0].engine:
@@ -257,9 +258,10 @@ def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Fi
         CLUSTER,
         f"The members have the data of {len(histories)} different clusters. {'; '.join(map(summary_of, histories))}.",
         "Each may have keys that the others lack, also if their IDs are equal. etcd cannot merge them.",
-        Remedy(
+        Fix(
             "If one is an unrelated cluster, only correct the endpoints. Otherwise stop the clients, and choose one.",
             *(steps_to_keep(each, histories, evidence) for each in worth_offering(histories)),
+            ailment=UNDECIDED,
         ),
     )
 

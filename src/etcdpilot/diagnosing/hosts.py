@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.facts import DRIFT
+from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -116,7 +116,7 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The service of etcd runs, but is not enabled.",
                 "After a restart of the machine the member stays down.",
-                DRIFT.advice("Enable it"),
+                DRIFT.fix("Enable it"),
             )
 
 
@@ -178,13 +178,13 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
-def without_variable(member: str, meant: str, evidence: ClusterEvidence) -> Remedy:
+def without_variable(member: str, meant: str, evidence: ClusterEvidence) -> Fix:
     """Advise how to get rid of an unknown variable, with the name that was probably `meant`.
 
     That is `apply`, unless the variable comes from a file that `apply` leaves alone.
     """
     hint = f"Did you mean {meant}? " if meant else ""
-    return undoing_drift(member, evidence, hint) or Remedy(
+    return undoing_drift(member, evidence, hint) or Fix(
         f"{hint}{'Correct' if meant else 'Remove'} it where it is set, such as in a drop-in of the unit. Then run:",
         Command("restart --member {}", member),
     )
@@ -199,7 +199,7 @@ def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 f"The etcd binary could not be recognised: {host.binary.why}.",
                 "It may not start, or not be the release that was installed.",
-                DRIFT.advice("Install it again"),
+                DRIFT.fix("Install it again"),
             )
 
 

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
+    BY_REPAIR,
     CLUSTER,
     counted_members,
     examination_of,
@@ -15,9 +16,9 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.membership import is_hung, reason, restart_advice, why_down
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
+from etcdpilot.model.facts import LOST_QUORUM, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US
 from etcdpilot.model.sentences import listed
@@ -116,7 +117,7 @@ def without_reads(
     look = regaining(voters, quorum, evidence)
     if any(each.signs.answer and each.signs.answer.is_leader for each in running):
         why = "One calls itself the leader. Its disk hangs, it is overloaded, or it has just lost its peers."
-        look = Remedy(
+        look = Fix(
             "Search the leader's log for “slow fdatasync” and “stepped down”. Then run:",
             Command("doctor"),
         )
@@ -125,7 +126,7 @@ def without_reads(
     else:
         why = "Only the peer port answers. etcd waits for its first leader, or has too many client connections."
         if not (evidence.installed or evidence.managed):
-            look = Remedy(
+            look = Fix(
                 look, "With --host, etcdpilot reads their logs and counts their connections."
             )
     what = f"This machine sees no quorum: no read is answered by {names}."
@@ -141,7 +142,9 @@ def shows_no_leader(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
     return signs.has_leader is False or signs.never_started or is_logged or has_room
 
 
-def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvidence) -> Advice:
+def regaining(
+    voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvidence
+) -> Advice | Fix:
     """What loses nothing comes first. A recovery is left out if starting members is enough."""
     running = tuple(name for name, each in voters.items() if not each.is_gone)
     leaderless = tuple(name for name, each in voters.items() if each.runs_in_vain)
@@ -159,17 +162,17 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     stopped = tuple(x for x, each in voters.items() if each.is_gone and x not in lost)
     hung = [x.name for x in evidence.members if x.name in stopped and is_hung(x, evidence)]
-    restarts = Remedy(*(restart_advice(name, evidence) for name in hung))
+    restarts = Fix(*(restart_advice(name, evidence) for name in hung))
     stopped = tuple(name for name in stopped if name not in hung)
     running = (*running, *hung)
     if hung and len(running) >= quorum.needed:
-        return Remedy(restarts, keep)
+        return Fix(restarts, keep)
     gone, manager = "Only if most machines are gone for good, do the following.", evidence.manager
     if not quorum.voters:  # only a recovery that takes the voters from the data can be advised
-        return Remedy(
+        return Fix(
             "Start the members that are down. If all run, their logs say why they elect no leader.",
             keep,
-            Remedy(gone, manager.recovery) if isinstance(manager, Embedded) else None,
+            Fix(gone, manager.recovery) if isinstance(manager, Embedded) else None,
         )
     if stopped and is_forming(evidence) and not evidence.managed:
         return f"Start {listed(stopped)}. A new cluster waits until most of its members run."
@@ -178,13 +181,13 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
         return only_member_again(others[0], evidence, is_serving=bool(answering))
     if not evidence.managed:
         start = f"Start {listed(stopped)}." if stopped else "Start the other members."
-        last = without_hosts(answering)
+        last = Fix(without_hosts(answering))
         if evidence.installed and manager.allows_repair:
-            last = Remedy(gone, Command("repair"))
+            last = Fix(gone, Command("repair"))
         elif manager.owns_members:
-            last = Remedy(gone, manager.recovery)
-        return Remedy(f"{start} That loses nothing. {keep}".strip(), restarts, last)
-    return Remedy(keep, USE_REPAIR)
+            last = Fix(gone, manager.recovery)
+        return Fix(f"{start} That loses nothing. {keep}".strip(), restarts, last)
+    return Fix(keep, BY_REPAIR)
 
 
 def has_served(member: MemberEvidence) -> bool:
@@ -193,14 +196,14 @@ def has_served(member: MemberEvidence) -> bool:
     return member.answers or isinstance(member.metrics, Known)
 
 
-def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool) -> Remedy:
+def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool) -> Fix:
     """A member that never started has acknowledged nothing, so the only other voter has every
     write."""
     from etcdpilot.diagnosing.by_hand import alone_again
 
     alone = f"make {name} the only member again. It has every write"
     if evidence.managed:
-        return Remedy(f"To get the quorum back, {alone}:", Command("recover quorum"))
+        return LOST_QUORUM.fix_in_steps(f"To get the quorum back, {alone}")
     first = f"Start the new member, if its address is right. Otherwise {alone}."
     if isinstance(evidence.manager, K0s):
         first = (
@@ -208,9 +211,9 @@ def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool)
         )
         first += f" {evidence.manager.after_failed_join}"
     if evidence.manager.owns_members:
-        return Remedy(first, evidence.manager.recovery)
+        return Fix(first, evidence.manager.recovery)
     member = next(each for each in evidence.members if each.name == name)
-    return Remedy(
+    return Fix(
         first,
         "First save a backup: " + Command("backup save before-recovery.db") if is_serving else "",
         alone_again(member, evidence, is_saved=is_serving),

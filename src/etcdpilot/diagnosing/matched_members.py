@@ -1,4 +1,4 @@
-"""Matches the member list of an external cluster with its hosts, and classifies each member."""
+"""Matches the member list of an external cluster with its hosts."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -6,7 +6,7 @@ from typing import NamedTuple
 from etcdpilot.diagnosing.cluster_state import counted_members, standing
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_outsider
-from etcdpilot.model.repair_picture import Data, HostState, MemberPicture, Seat, ServiceState
+from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
@@ -24,14 +24,9 @@ class MatchedMember(NamedTuple):
     peer_urls: tuple[str, ...] = ()  # as the others know it
 
     @property
-    def picture(self) -> MemberPicture:
-        """Describe the member as the repair table takes it: its service, its data and its seat.
-
-        A member whose host was not read is assumed to be able to start.
-        """
-        service = ServiceState.WORKS if self.standing.works else ServiceState.DOWN
-        data = Data.UNUSABLE if self.failed and self.failed.is_spoiled else Data.UNKNOWN
-        return MemberPicture(self.name, HostState.UP, service, data, self.seat)
+    def is_spoiled(self) -> bool:
+        """Tell whether it was examined, and cannot go on with the data that it has."""
+        return self.failed is not None and self.failed.is_spoiled
 
 
 def matched_members(evidence: ClusterEvidence) -> list[MatchedMember]:

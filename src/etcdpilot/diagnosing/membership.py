@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import (
+    BY_REPAIR,
     CLUSTER,
     examination_of,
     is_connected,
@@ -28,10 +29,18 @@ from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, menti
 from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.etcd.learners import NEVER_VOTES, HiddenLearner
-from etcdpilot.model.facts import DRIFT, READY_LEARNER
+from etcdpilot.model.facts import (
+    BLOCKED,
+    DOWN,
+    DRIFT,
+    OBSTRUCTED,
+    READY_LEARNER,
+    Ailment,
+    AilmentKind,
+    Fix,
+)
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US, HandshakeOutcome
 from etcdpilot.model.sentences import listed
@@ -74,9 +83,8 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
             member.name,
             what,
             after,
-            todo,
             reason=reason_why.lstrip(".:, ").removeprefix("and "),
-        )
+        ).with_fix(todo)
 
 
 def with_stops(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -118,39 +126,44 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
                 member.name,
                 f"The member runs, but {state.clause}.",
                 "Clients that use it get errors. It does not help if another member fails.",
-                Remedy(
+            ).with_fix(
+                Fix(
                     "Look at its host: does its disk hang, or is its connection to the other members broken?",
                     restart_advice(member.name, evidence) if state.may_hang else "",
                 )
                 if member.answers
                 else "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
-                "its peer certificate.",
+                "its peer certificate."
             )
 
 
-def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Advice]:
+def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Advice | Fix]:
     """Why the member is down, and what to do. From the best source: what keeps `apply` from
     starting the member, its log, its host, or the attempt to connect."""
     refusal = obstacle(member.name, evidence)
     if refusal is not None:
-        return f". {refusal.what}".removesuffix("."), refusal.remedy
+        return f". {refusal.what}".removesuffix("."), Fix(
+            refusal.remedy, ailment=refusal.ailment or BLOCKED
+        )
     if isinstance(member.status, Unknown) and member.status.kind is NoAnswer.WITHOUT_CERTIFICATE:
         for found in evidence.findings:
             if found.rule == BAD_TLS_FILE and found.where == member.name:
-                return f": {found.what.removesuffix('.')}", found.remedy
+                return f": {found.what.removesuffix('.')}", Fix(
+                    found.remedy, ailment=found.facts.ailment
+                )
     host = evidence.host(member.name)
     if host is not None and host.cause:
-        return f": {host.cause.removesuffix('.')}", host.todo
+        return f": {host.cause.removesuffix('.')}", Fix(host.todo, ailment=OBSTRUCTED)
     boot = for_silent_machine(member, evidence)
     if host is not None and isinstance(host.observed, Unknown):
         return f", and its host is unreachable: {host.observed.why.removesuffix('.')}", boot
-    start: Advice = "Start it, or see why it does not start: " + Command("apply")
+    start: Advice | Fix = DOWN.fix("Start it, or see why it does not start")
     if evidence.has_process(member.name) is False:
         return ": etcd does not run on its host", start
     if not evidence.managed:
         start = on_its_host(member, evidence)
     elif is_hung(member, evidence):
-        start = RESTARTS.format(member.name) + Command("apply")
+        start = Fix(RESTARTS.format(member.name) + DOWN.command, ailment=DOWN)
     signs = member.signs
     if evidence.managed and host is None and signs.client_port is Port.NO_CONNECTION:
         start = boot
@@ -167,10 +180,11 @@ def is_hung(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
     return runs and standing(member, evidence).may_hang
 
 
-def restart_advice(name: str, evidence: ClusterEvidence) -> Remedy:
+def restart_advice(name: str, evidence: ClusterEvidence) -> Fix:
     """Advise to restart a hung member. In somebody else's unit that is a guess: it may be busy."""
     if evidence.managed:
-        return RESTARTS.format(name) + Command("restart --member {}", name)
+        hung = Ailment(AilmentKind.HUNG, name)
+        return Fix(RESTARTS.format(name) + hung.command, ailment=hung)
     advice = instruct(
         f"Restart {name}, unless its log shows that it loads or defragments its database.",
         Act.RESTART,
@@ -179,21 +193,21 @@ def restart_advice(name: str, evidence: ClusterEvidence) -> Remedy:
     member = installed_as(name, evidence)
     if member and member.log.unit and not member.manager.owns_members:
         edit = ServiceEdit(target_of(member), member.log.unit, is_guess=True)
-        return Remedy(advice, edits=[edit])
-    return Remedy(advice)
+        return Fix(advice, edits=[edit])
+    return Fix(advice)
 
 
-def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
+def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Advice | Fix:
     if len(evidence.members) > 1:
-        replace = Command("member replace {} HOST", member.name)
-        return "Start the machine. If it is gone for good: " + replace
-    return evidence.manager.for_silent_only_member(member.name)
+        silent = Ailment(AilmentKind.SILENT_HOST, member.name)
+        return silent.fix("Start the machine. If it is gone for good")
+    return Fix(evidence.manager.for_silent_only_member(member.name), ailment=OBSTRUCTED)
 
 
-def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
+def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice | Fix:
     """For a member of an external cluster. Without a quorum, etcd changes no member, and adding one
     needs a connection to each of the others."""
-    start, signs = Remedy("Look at its log, and start it."), member.signs
+    start, signs = Fix("Look at its log, and start it."), member.signs
     if signs.peer_port is Port.RESPONDS and signs.is_connected:
         return (
             "Do not replace it: it runs, and the other members are connected to it. Look at its log. If clients "
@@ -202,29 +216,30 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
     if signs.peer_port is Port.HANGS:
         start = restart_advice(member.name, evidence)
     elif signs.peer_port is Port.RESPONDS:
-        start = Remedy("It runs, because its peer port answers. Look at its log.")
+        start = Fix("It runs, because its peer port answers. Look at its log.")
     elif not (installed_as(member.name, evidence) or examination_of(member, evidence)):
-        start = Remedy(
+        start = Fix(
             "Look at its service and its log, or name its host with --host. If it is stopped, start it."
         )
     if not quorum_of(evidence).holds:
         return start
     others = (x for x in members_of(evidence) if x.is_voter and x.name != member.name)
+    remove = Command("member remove {}", member.name)
     if any(standing(each, evidence).has_failed for each in others):
-        return Remedy(
-            start
-            + " If its machine is gone for good, remove it: "
-            + Command("member remove {}", member.name),
+        return Fix(
+            start.followed_by(" If its machine is gone for good, remove it: " + remove),
             "etcd accepts a new member only when all other failed ones run again, or are removed.",
         )
     if any(standing(each, evidence).is_out_of_reach for each in members_of(evidence)):
-        command = Command("member remove {}", member.name)
+        command = remove
     elif signs.client_port.is_closed or signs.client_port.accepts:  # so its machine is there
-        return start + " If its data is lost: " + Command("member replace {}", member.name)
+        return start.followed_by(
+            " If its data is lost: " + Command("member replace {}", member.name)
+        )
     else:
         host = "HOST" if evidence.manager.can_be_adopted else ""
         command = Command("member replace {}", member.name).plus(host)
-    return start + " If its machine is gone for good: " + command
+    return start.followed_by(" If its machine is gone for good: " + command)
 
 
 def obstacle(name: str, evidence: ClusterEvidence) -> Refusal | None:
@@ -360,9 +375,13 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
         if standing(member, evidence) is not Standing.NEVER_STARTED or member.entry is None:
             continue
         urls = ", ".join(member.entry.peer_urls)
-        remove = Command("member remove {}", member.name)
-        if evidence.managed and member.name == as_hex(member.entry.id):  # not in the cluster file
+        start = "Start it if its address is right."
+        fix = Ailment(AilmentKind.UNWANTED, member.name).fix(f"{start} Otherwise remove it")
+        if member.is_voter and not quorum.holds:
+            fix = Fix(f"{start} Without a quorum, etcd cannot remove it: see CLU-003.")
+        elif evidence.managed and member.name == as_hex(member.entry.id):  # not in the cluster file
             remove = Command("ctl -- member remove {}", member.name).doing(Act.REMOVE)
+            fix = Fix(f"{start} Otherwise remove it: " + remove)
         costs = (
             f"It counts as a voter: {quorum.needed} of {quorum.voters} members must work, and it does not. "
             if member.is_voter
@@ -383,10 +402,7 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
             member.name,
             f"A member with the peer URL {urls} was added to the cluster and has never started.",
             f"{costs}Until it starts or is removed, no other member can join.",
-            "Start it if its address is right. Otherwise remove it: " + remove
-            if quorum.holds or not member.is_voter
-            else "Start it if its address is right. Without a quorum, etcd cannot remove it: see CLU-003.",
-        )
+        ).with_fix(fix)
 
 
 def not_joined(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -407,7 +423,7 @@ def not_joined(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"The cluster file has members that are not voters of the cluster: {listed(names)}.",
         "The cluster may survive fewer failures than its file lets you expect.",
-        DRIFT.advice(f"{first if off else ''}To let them join"),
+        DRIFT.fix(f"{first if off else ''}To let them join"),
     )
 
 
@@ -417,17 +433,17 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
     for member in members_of(evidence):
         if isinstance(member.entry, HiddenLearner):
             what = "etcd lists the member as a voter, but raft keeps it as a learner."
-            remedy = Remedy("Let it rejoin:", Command("member replace {}", member.name))
+            remedy = Fix("Let it rejoin:", Command("member replace {}", member.name))
             if not member.entry.name:
-                remedy = Remedy("Remove it:", Command("member remove {}", member.name))
+                remedy = Fix("Remove it:", Command("member remove {}", member.name))
             if evidence.managed or not quorum_of(evidence).holds:
-                remedy = Remedy(USE_REPAIR)
+                remedy = BY_REPAIR
             yield Finding.error("CLU-007", member.name, what, NEVER_VOTES, remedy)
             continue
         if member.entry is None or not member.entry.is_learner or not member.entry.client_urls:
             continue
         blocks = "While it is a learner, no other member can join."
-        remove = Command("member remove {}", member.name)
+        unwanted = Ailment(AilmentKind.UNWANTED, member.name)
         if not isinstance(member.status, Known):
             if standing(member, evidence).has_failed:
                 yield Finding.error(
@@ -435,7 +451,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
                     member.name,
                     f"The new member is a learner, and {member.url} {reason(member, evidence)}.",
                     blocks,
-                    "Start it, or remove it: " + remove,
+                    unwanted.fix("Start it, or remove it"),
                 )
             continue
         behind = foremost - member.status.value.raft_applied_index
@@ -443,7 +459,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         minutes = int(evidence.now.timestamp() - started) // 60
         if member.status.value.member_id in evidence.own_learners and behind <= LAGGING:
             what = "The member is still a learner: a repair has not finished its rejoin."
-            promote = READY_LEARNER.advice("It has caught up. Promote it")
+            promote = READY_LEARNER.fix("It has caught up. Promote it")
             yield Finding.error(
                 "CLU-007", member.name, what, f"{blocks} It does not vote.", promote
             )
@@ -458,9 +474,10 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"The member has been a learner for at least {minutes} minutes"
             + (f", and is {behind} log entries behind." if lags else "."),
             f"{blocks} It does not vote yet, so it does not help if another member fails.",
-            "Check its disk and its network, or remove it: " + remove
+        ).with_fix(
+            unwanted.fix("Check its disk and its network, or remove it")
             if lags
-            else READY_LEARNER.advice("It has caught up. Promote it"),
+            else READY_LEARNER.fix("It has caught up. Promote it")
         )
 
 

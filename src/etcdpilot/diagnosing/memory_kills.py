@@ -7,11 +7,12 @@ from functools import partial
 from etcdpilot.diagnosing.causes import with_cause
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.option_edits import file_edits
+from etcdpilot.diagnosing.restart_steps import with_edits
 from etcdpilot.diagnosing.thresholds import GIB, MIB
 from etcdpilot.lint.compose_service import ServiceKey
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import MEMBER_CRASHES, UNKNOWN_CRASH
 from etcdpilot.model.edits import FileEdit
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.memory_kills import MemoryKills
@@ -41,8 +42,7 @@ def with_memory_kills(found: list[Finding], evidence: ClusterEvidence) -> list[F
             member.name,
             description(kills, engine),
             f"{plural(kills.count, 'exit')} with code 137.{' It serves again.' if works else ''}",
-            raising_limit(kills, member, engine),
-        )
+        ).with_fix(raising_limit(kills, member, engine))
         if is_cause:
             vague = [
                 x
@@ -89,25 +89,25 @@ def description(kills: MemoryKills, engine: Engine) -> str:
     return f"{what} Its container has a limit of {limit // MIB} MiB{source}."
 
 
-def raising_limit(kills: MemoryKills, member: InstalledMember, engine: Engine) -> Remedy:
+def raising_limit(kills: MemoryKills, member: InstalledMember, engine: Engine) -> Fix:
     limit = limit_of(kills)
     if limit == 0:
-        start = None if engine.is_up else Remedy("Then start it:", engine.start)
-        return Remedy("Free memory on its host, or add some.", start)
+        start = None if engine.is_up else Fix("Then start it:", engine.start)
+        return Fix("Free memory on its host, or add some.", start)
     if engine.unit_file:
         larger = max(4 * (limit or 0), GIB)
         changed = LIMIT.sub(partial(at_least, larger), kills.script)
-        edit = FileEdit(kills.target, engine.unit_file, kills.script, changed).wording
+        edit = Fix(FileEdit(kills.target, engine.unit_file, kills.script, changed).wording)
     elif member.engine:
         files = ServiceKey(member.files, "mem_limit").removed()
-        edit = Remedy(*file_edits(member, files, is_guess=True))
+        edit = Fix(*file_edits(member, files, is_guess=True))
     else:
-        edit = Remedy()
+        edit = Fix()
     if engine.service and not edit:
-        edit = Remedy("Compose also takes it from `deploy.resources.limits.memory`.")
-    return Remedy(
+        edit = Fix("Compose also takes it from `deploy.resources.limits.memory`.")
+    return Fix(
         "Raise or remove its memory limit, and check that its host has that much free. Keep its data.",
         edit,
         "Then, one member at a time:",
-        engine.with_changes,
+        with_edits(engine, edit.facts.edits),
     )

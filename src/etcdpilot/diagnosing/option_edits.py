@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.diagnosing.restart_steps import rolling_change
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
@@ -53,52 +54,24 @@ def edits_for_options(
 
 def change_options(
     member: InstalledMember | None, changes: Changes, *, is_guess: bool = False
-) -> Remedy:
+) -> Fix:
     """Set these options, and remove those whose value is None. If the member's files are not
     known or not understood, the remedy is a sentence without edits."""
     edits = edits_for_options(member, changes, is_guess=is_guess)
     if edits is not None:
-        return Remedy(*edits)
+        return Fix(*edits)
     tasks = tuple(
         f"remove `{name}`" if value is None else f"set `{name}={value}`"
         for name, value in changes.items()
     )
-    return Remedy(f"In {member.where if member else 'its options'}, {listed(tasks)}.")
+    return Fix(f"In {member.where if member else 'its options'}, {listed(tasks)}.")
 
 
-def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Remedy:
-    """Change these members, or all. The remedy is empty unless their files were read."""
+def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Fix:
+    """Change these members, or all. The fix is empty unless their files were read."""
     members = [x for x in evidence.installed if x.files and (x.name in names or not names)]
-    edits = Remedy(*(change_options(each, changes) for each in members))
-    if edits and (members[0].engine or members[0].manager.is_outside_systemd):
-        return Remedy(
-            edits, "Then, one at a time:", *(x.manager.with_changes.on(x.name) for x in members)
-        )
-    if not edits or not members[0].log.unit:
-        return edits and Remedy(
-            instruct("Change one member at a time. The kubelet restarts it.", Act.RESTART), edits
-        )
-    restart = Command.shell(
-        "systemctl daemon-reload && systemctl restart {}", members[0].log.unit
-    ).doing(Act.RESTART)
-    return Remedy(edits, "Then restart, one member at a time:", restart)
-
-
-def recreation(engine: Engine, edits: Sequence[FileEdit]) -> Command | None:
-    """Return the command that creates a container again, if it changes nothing but these edits."""
-    from etcdpilot.rendering.container_runs import run_arguments
-
-    if engine.service:
-        return engine.up if engine.is_reproduced else None
-    if not (engine.is_reproduced and edits):
-        return None
-    removal = (
-        engine.on_its_image(engine.stop)
-        .plus("&& {} rm {}", engine.program, engine.unit)
-        .doing(Act.RESTART)
-    )
-    arguments = run_arguments(edits[-1].after)
-    return removal.plus("&& {} run -d --name {} {}", engine.program, engine.unit, arguments)
+    change = Fix(*(change_options(each, changes) for each in members))
+    return rolling_change(members, change) if change else change
 
 
 def with_same_data(member: InstalledMember, changed: Sequence[StartFile]) -> tuple[StartFile, ...]:
@@ -119,7 +92,7 @@ def with_places(advice: str, changes: Changes, evidence: ClusterEvidence, *names
     """Show on one member where options belong whose values a person must choose."""
     members = (x for x in evidence.installed if x.files and (x.name in names or not names))
     member = next(members, None)
-    return Remedy(advice, change_options(member, changes).parts if member and changes else None)
+    return Remedy(advice, change_options(member, changes).by_hand if member and changes else None)
 
 
 def file_edits(

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
+    is_on,
     members_of,
     metrics_of,
     statuses_of,
@@ -13,6 +14,7 @@ from etcdpilot.diagnosing.hosts import observed_hosts
 from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
 from etcdpilot.model.advice import Act, Advice, instruct
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -64,10 +66,6 @@ def shared_options(evidence: ClusterEvidence) -> tuple[tuple[str, str], ...]:
     return tuple((name, value) for name, value in plain.items() if name.startswith(SHARED))
 
 
-def is_on(options: Mapping[str, str], name: str) -> bool:
-    return options.get(name, "false").lower() in ("true", "1", "t")
-
-
 def is_off(options: Mapping[str, str], name: str) -> bool:
     return options.get(name, "").lower() in ("false", "0", "f")
 
@@ -86,7 +84,7 @@ def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
-def removing(option: str, member: str, evidence: ClusterEvidence) -> Advice:
+def removing(option: str, member: str, evidence: ClusterEvidence) -> Advice | Fix:
     in_own_files = restart_with({option: None}, evidence, member)
     lead = "It must not be in the cluster file. "
     return in_own_files or undoing_drift(member, evidence, lead) or REMOVE

@@ -7,9 +7,9 @@ from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
-from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NEXT_START_FAILS
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import EDITED
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence, EditedStart
 from etcdpilot.model.sentences import clean
@@ -20,7 +20,7 @@ def failing_next_starts(evidence: ClusterEvidence) -> Iterator[Finding]:
         if faults := list(faults_of(edited, evidence)):
             what = clean(" ".join(("Its next start would fail.", *faults)))
             why = "Its files have changed since it started."
-            remedy = Remedy("Put back what the cluster file says:", Command("apply"))
+            remedy = EDITED.fix_in_steps("Put back what the cluster file says")
             finding = Finding.error(NEXT_START_FAILS, edited.member, what, why, remedy)
             yield replace(finding, denies=HealthQuestion.RESTART)
 

@@ -9,7 +9,7 @@ from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.code_names import MEMBER_DOWN, NO_MEMBER_ANSWERS, NO_QUORUM, NOT_A_MEMBER
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
-from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
+from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -67,20 +67,19 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 if len(members) == 1
                 else "The others cannot connect to it, for example to send it a snapshot."
             ),
-            correction(member.name, listed, real, evidence),
             isolates=(member.name,),
-        )
+        ).with_fix(correction(member.name, listed, real, evidence))
 
 
-def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidence) -> Advice:
+def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidence) -> Advice | Fix:
     if evidence.managed:
-        return DRIFT.steps("Give it the URLs of the cluster file")
+        return DRIFT.fix_in_steps("Give it the URLs of the cluster file")
     if real.is_loopback and not any(each.is_loopback for each in urls_in(listed)):
         return instruct(
             f"No other host reaches that URL. Restart the member with {quoted(listed)} in `listen-peer-urls`.",
             Act.RESTART,
         )
-    return Ailment(AilmentKind.OLD_PEER_URL, name, str(real)).steps(
+    return Ailment(AilmentKind.OLD_PEER_URL, name, str(real)).fix_in_steps(
         "Correct the member list",
         instruct(
             "If the list is right, restart the member with that URL in `listen-peer-urls` instead.",

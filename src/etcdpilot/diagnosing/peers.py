@@ -17,9 +17,9 @@ from etcdpilot.diagnosing.options import options_in_effect, options_of, with_fil
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Command, instruct
 from etcdpilot.model.code_names import PEERS_BLOCKED
-from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
+from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -42,11 +42,13 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
             Ailment(AilmentKind.OLD_PEER_URL, name, real + url.removeprefix(listed_as))
             for name, url in urls.items()
         )
-        remedy: Remedy = first.steps("Correct the member list", *(each.command for each in others))
+        remedy: Fix = first.fix_in_steps(
+            "Correct the member list", *(each.command for each in others)
+        )
         if evidence.managed:
-            remedy = DRIFT.steps("Give them the URLs of the cluster file")
+            remedy = DRIFT.fix_in_steps("Give them the URLs of the cluster file")
         elif not quorum_of(evidence).holds:
-            remedy = Remedy(
+            remedy = Fix(
                 instruct(
                     f"Restart them with {listed_as} in `listen-peer-urls` again. That loses nothing.",
                     Act.RESTART,
@@ -57,7 +59,11 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
                     Act.RESTART,
                 ),
                 *(each.command for each in (first, *others)),
-                edits=[x for name in urls for x in listening_with(listed_as, name, evidence).edits],
+                edits=[
+                    x
+                    for name in urls
+                    for x in listening_with(listed_as, name, evidence).facts.edits
+                ],
             )
         yield Finding(
             "CLU-050",
@@ -67,9 +73,8 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{quoted(', '.join(urls.values()))}.",
             "Members connect to the URLs in the list, and etcd does not change it when a member starts "
             "with other options.",
-            remedy,
             isolates=tuple(urls),
-        )
+        ).with_fix(remedy)
 
 
 def switched_members(evidence: ClusterEvidence) -> Iterator[tuple[str, str]]:
@@ -85,10 +90,10 @@ def switched_members(evidence: ClusterEvidence) -> Iterator[tuple[str, str]]:
                 yield failed.name, url
 
 
-def listening_with(scheme: str, name: str, evidence: ClusterEvidence) -> Remedy:
+def listening_with(scheme: str, name: str, evidence: ClusterEvidence) -> Fix:
     urls = options_in_effect(name, evidence).get("listen-peer-urls", "")
     changes = {"listen-peer-urls": re.sub("https?://", f"{scheme}://", urls)}
-    return restart_with(changes, evidence, name) if urls else Remedy()
+    return restart_with(changes, evidence, name) if urls else Fix()
 
 
 def unfinished_switch(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -114,9 +119,7 @@ def unfinished_switch(evidence: ClusterEvidence) -> Iterator[Finding]:
             name,
             "The switch to https is not finished: the member listens for its peers with http.",
             f"Its other options have {quoted(secure)}. Its peer traffic is not encrypted.",
-            Remedy(
-                listening_with("https", name, evidence), "Then correct the member list:", update
-            ),
+            Fix(listening_with("https", name, evidence), "Then correct the member list:", update),
         )
 
 
@@ -148,14 +151,15 @@ def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
             member.name,
             f"The member has no leader, and its peer certificate is from another CA than that of {listed(others)}.",
             f"{issuers} Two members connect only if each trusts the CA of the other.",
-            DRIFT.steps("Give it the certificates of this cluster")
+            isolates=(member.name,),
+        ).with_fix(
+            DRIFT.fix_in_steps("Give it the certificates of this cluster")
             if evidence.managed
             else instruct(
                 f"{doubt}Issue its certificates with the CA of {others[0]}, and give it the "
                 f"`peer-trusted-ca-file` of {others[0]}. Then restart {member.name}. Keep its data.",
                 Act.RESTART,
-            ),
-            isolates=(member.name,),
+            )
         )
 
 

@@ -133,7 +133,9 @@ def with_kubectl(
     pod, kubectl = pods.of(found.where), pods.kubectl.command
     if found.rule in OF_CLUSTER and causes:
         first = f"First follow the findings of {', '.join(causes)}."
-        return found.instead(Remedy(first, found.remedy if found.rule == NO_QUORUM else ""))
+        if found.rule == NO_QUORUM:
+            return found.reworded(Remedy(first, found.remedy))
+        return found.instead(first)
     if pod is None or found.where in causes:
         return found
     if found.rule == UNREACHABLE_FROM_HERE and not needs_credentials(found.where, evidence):

@@ -39,5 +39,5 @@ def edit_and_restart(quota: int, evidence: ClusterEvidence) -> Remedy:
     in_general = Remedy(f"Each member needs {option}.", manager.options_place)
     if isinstance(manager, Embedded):
         return manager.with_caveat(Remedy(in_general, manager.rolling_restart))
-    in_files = restart_with({QUOTA_OPTION: str(quota)}, evidence)
+    in_files = restart_with({QUOTA_OPTION: str(quota)}, evidence).by_hand
     return in_files if in_files or not manager.options_place else in_general

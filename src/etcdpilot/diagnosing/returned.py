@@ -3,13 +3,12 @@
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.diagnosing.cluster_state import BY_REPAIR, CLUSTER, members_of
+from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import OLD_MEMBERS_RETURNED
-from etcdpilot.model.facts import DRIFT
+from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
-from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.returned import BEFORE
@@ -31,30 +30,29 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE} (old cluster ID {ids}).",
         why,
-        remedy(names, evidence),
-    )
+    ).with_fix(remedy(names, evidence))
 
 
-def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
+def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Fix:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
     if evidence.rebuilt:
         unread = "If etcdpilot cannot log in to their hosts, stop and disable etcd there."
         are_read = all(each.place for each in evidence.returned)
-        return Remedy(
+        return Fix(
             "Stop the old members, and compare their data:",
             Command("repair"),
             "" if are_read else unread,
         )
     if earlier := [name for name in names if role_of(name) is MemberRole.EARLIER]:
         hosts = {each.name: urlsplit(each.url).hostname for each in evidence.members}
-        return Remedy(
+        return Fix(
             "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:",
             *(Command("destroy --only-host {}", hosts.get(name) or "HOST") for name in earlier),
         )
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:
-        return DRIFT.steps("Stop the old members and rename their data")
-    return USE_REPAIR
+        return DRIFT.fix_in_steps("Stop the old members and rename their data")
+    return BY_REPAIR
 
 
 RULES = (returned_members,)

@@ -4,17 +4,10 @@ import re
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.diagnosing.data_remedies import (
-    LOOK_AT_ALL,
-    adding,
-    joining,
-    on_host,
-    reloading,
-    start,
-)
+from etcdpilot.diagnosing.data_remedies import LOOK_AT_ALL, adding, joining
 from etcdpilot.diagnosing.hosts import ways_to_free_disk
+from etcdpilot.diagnosing.manager_steps import on_host, start_steps
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
-from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import (
     FailedMember,
     denied_path,
@@ -40,60 +33,28 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import (
     AccessEdit,
-    FileEdit,
     SetAside,
-    member_edits,
 )
 from etcdpilot.model.etcd.deleted_files import DEADLINE, sends_deleted_database
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import OBSTRUCTED, Fix
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
-from etcdpilot.model.spec.managers import Kubeadm
-from etcdpilot.model.spec.other_managers import Supervisord
 
 OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
 SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 
 
-def start_commands(
-    member: FailedMember, evidence: ClusterEvidence, *, is_edited: bool = False
-) -> Remedy:
-    """systemd may have given up on the unit, or still have its old files."""
-    unit, name = member.examination.unit, member.location.log.unit
-    has_given_up = unit.restarts > 1 or unit.properties.get("Result") == "start-limit-hit"
-    if member.location.log.container and (
-        is_edited or is_on(member.location.options, "force-new-cluster")
-    ):
-        return evidence.manager_of(member.location.name).with_changes
-    manager = evidence.manager_of(member.location.name)
-    if isinstance(manager, Supervisord) and is_edited:
-        return manager.with_changes
-    if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):
-        # It probably runs, and waits for its back-off or for an API server.
-        return Remedy(Command.shell("systemctl restart {}", manager.unit).doing(Act.START))
-    command = start(member, evidence)
-    reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
-    return Remedy(
-        reload if is_edited or unit.needs_reload else None,
-        Command.shell("systemctl reset-failed {}", name)
-        if has_given_up and not evidence.managed
-        else None,
-        command,
-    )
-
-
-def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
     """For a fault that is not in its data."""
     if member.examination.unmounted:
         return mount_remedy(member, evidence)
     if crash == member.loop and not crash.line:
-        return Remedy(
-            evidence.manager.stopped_by or OF_HOST, "Its log:", member.location.log.command
-        )
+        return Fix(evidence.manager.stopped_by or OF_HOST, "Its log:", member.location.log.command)
     tokens = {each.options.get("initial-cluster-token") for each in evidence.installed}
     if crash.fault is StartFault.OTHER_CLUSTER and len(tokens) == 1 and is_unfounded(evidence):
         edit = SetAside(
@@ -101,9 +62,9 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
             (f"{member.location.data}/member", *data_folders(member)[1:]),
         )
         intro = "No member has ever had a leader, so their data holds nothing but the wrong IDs."
-        return Remedy(intro, edit, *service_edits(member))
+        return Fix(intro, edit, *service_edits(member))
     if crash.fault is StartFault.OTHER_CLUSTER:
-        return Remedy(
+        return Fix(
             "Change nothing yet. See which member has the data of another cluster:", LOOK_AT_ALL
         )
     if crash.fault is StartFault.NOT_ADDED and not evidence.managed:
@@ -111,22 +72,25 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
     if crash.fault is StartFault.MEMBER_LIST and member.entry and not evidence.managed:
         return joining(member, evidence, None)
     if evidence.managed and crash.todo and crash.fault not in ON_HOST and not member.is_spoiled:
-        return crash.todo
-    repair = repair_of(crash, member, evidence)
+        return Fix(crash.todo, ailment=OBSTRUCTED)
+    repair = Fix(repair_of(crash, member, evidence))
     if member.is_spoiled:
         if not member.is_supported and member.is_empty:  # every edit implies a start
-            repair = Remedy(Remedy(repair).parts)
-        return Remedy(repair, "Do not start it yet: its data has a finding too.")
-    if member.examination.unit.needs_reload and not member.works and not member_edits(repair):
+            repair = Fix(repair.by_hand)
+        return Fix(repair, "Do not start it yet: its data has a finding too.")
+    if member.examination.unit.needs_reload and not member.works and not repair.facts.edits:
         outdated = "systemd still uses an older version of its unit. First try the present one:"
-        retry = Remedy(outdated, start_commands(member, evidence), edits=service_edits(member))
-        return Remedy(retry, "If that fails too:", repair)
-    if (member.works and not member_edits(repair)) or crash.fault is StartFault.UNKNOWN:
+        retry = Fix(outdated, start_steps(member, evidence), edits=service_edits(member))
+        return Fix(retry, "If that fails too:", repair)
+    if (member.works and not repair.facts.edits) or crash.fault is StartFault.UNKNOWN:
         return repair
     is_edited = crash.fault in (StartFault.OPTION, StartFault.OTHER) or bool(crash.failure)
-    is_edited |= any(isinstance(each, FileEdit) for each in member_edits(repair))
     is_edited |= bool(member.location.log.container) and crash.fault is StartFault.RELEASE
-    return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
+    return Fix(
+        repair,
+        "Then start it:",
+        start_steps(member, evidence, repair.facts.edits, is_edited=is_edited),
+    )
 
 
 def after_failed_join(
@@ -139,7 +103,7 @@ def after_failed_join(
         "interfaces, k0s may have taken the wrong one."
     )
     if not crash.entry.endswith("nobody-to-join"):
-        first = Remedy(Remedy(repair_of(crash, member, evidence)).parts)  # an edit implies a start
+        first = Fix(repair_of(crash, member, evidence)).by_hand  # an edit implies a start
     last: Advice = "If it cannot join as it is, follow the finding about the cluster."
     if member.entry and quorum_of(evidence).holds:
         last = Remedy(
@@ -148,12 +112,12 @@ def after_failed_join(
     return Remedy(first, manager.after_failed_join, last)
 
 
-def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
     is_of_user = crash.fault is StartFault.PERMISSION or crash.failure in ("USER", "CHDIR")
     if is_of_user and (change := former_user(member, evidence)):
         return change
     if files := files_at_fault(crash, member.examination):
-        return Remedy(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
+        return Fix(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
     is_of_binary = crash.failure in ("EXEC", "core-dump") and not suspects(
         crash, member.examination
     )
@@ -249,7 +213,7 @@ def reattaching(member: FailedMember) -> Advice:
     )
 
 
-def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
     location, there = member.location, on_host(member)
     match crash.fault:
         case StartFault.PERMISSION:
@@ -257,7 +221,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL if (
             is_full(member.examination) or member.examination.free_bytes is None
         ):
-            return Remedy(
+            return Fix(
                 f"{there}, free space on this disk, or enlarge it. Keep {location.database} and the WAL.",
                 Command.shell("df -h {}", location.data),
                 ways_to_free_disk(location.name, evidence),
@@ -265,9 +229,9 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
         case StartFault.DISK_FAILS if member.examination.is_detached:
-            return Remedy("Do not restart it.", saving(member, evidence), reattaching(member))
+            return Fix("Do not restart it.", saving(member, evidence), reattaching(member))
         case StartFault.DISK_FAILS:
-            return Remedy(
+            return Fix(
                 f"{there}, read the kernel's log. Copy {location.data} to another disk before you repair the file system.",
                 Command.shell("dmesg --level err,crit"),
                 "If it shows no error, mount it read-write."
@@ -277,7 +241,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.PORT:
             return f"{there}, stop the program that has the port, or give it another one. It may be a second etcd."
         case StartFault.LOCKED:
-            return Remedy(
+            return Fix(
                 f"{there}, stop the other process that uses this data:",
                 Command.shell("fuser -v {}", location.database),
             )
@@ -285,7 +249,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             return for_missing_address(crash.values[0].rpartition(":")[0], member, evidence)
         case StartFault.CERTIFICATE:
             renewal = evidence.manager_of(location.name).renewal
-            return Remedy(
+            return Fix(
                 f"{there}, put the file back from a copy, or issue the certificate and its key again with the same CA. "
                 f"If a path is wrong, correct it in {location.where}.",
                 renewal if crash.values == () else "",
@@ -299,11 +263,11 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             return f"{there}, install {needed} again. Leave the data as it is: etcd changes one minor release at a time."
         case StartFault.UNKNOWN:
             sound = "No damage was found in its data. " if member.data.has_wal else ""
-            check = Remedy(
+            check = Fix(
                 "Its database is too large to be checked here. This reads every page:",
                 Command("backup verify {}", location.database, selects=False),
             )
-            return Remedy(
+            return Fix(
                 f"{sound}Keep its data as it is. {there}, read the lines before this one:",
                 location.log.command,
                 check if member.data.unchecked else "",
@@ -314,7 +278,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             )
 
 
-def permitting(crash: Crash, member: FailedMember) -> Advice:
+def permitting(crash: Crash, member: FailedMember) -> Advice | Fix:
     location, there = member.location, on_host(member)
     target, user, path = target_of(location), location.user or "etcd", denied_path(crash)
     if location.log.container:  # its log has the paths inside
@@ -331,34 +295,34 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
         owner = user if user.isdecimal() else f"{user}:"
         edit = AccessEdit(target, f"{location.data}/", owner, mode, is_guess=is_guess)
         folders = (each.path for each in member.examination.files if each.path in location.folders)
-        return Remedy(
+        return Fix(
             edit if any(each.path == location.data for each in member.foreign_files) else None,
             *(replace(edit, path=f"{each}/", is_recursive=True) for each in folders),
         )
     is_of_data = location.data in crash.line or (location.log.container and "mkdir" in crash.line)
     if location.user and not member.examination.files and is_of_data:
-        return Remedy(AccessEdit(target, location.data, user, "700", creates=True))
-    return Remedy(
+        return Fix(AccessEdit(target, location.data, user, "700", creates=True))
+    return Fix(
         f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
         Command.shell("namei -l {}", path or location.data),
     )
 
 
-def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidence) -> Fix:
     """Advise on an address that the machine lacks. k3s and the like issue their certificates."""
     manager = evidence.manager_of(member.location.name)
     if not isinstance(manager, Embedded):
         change = readdressing(old, member, evidence)
-        return Remedy(change, "With TLS, its certificates need the new address too.")
+        return Fix(change, "With TLS, its certificates need the new address too.")
     installed = installed_as(member.location, evidence)
     addresses = tuple(sorted(installed.seen.addresses)) if installed else ()
-    return Remedy(
+    return Fix(
         f"{on_host(member)}, bring back the address {old}, or set {manager.address_setting} to an address of the machine.",
         f"It has {listed(addresses)}." if addresses else "",
     )
 
 
-def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
     """Replace an address that its machine lacks. The one at which it was reached is a guess."""
     options, new = member.location.options, member.location.host
     names = [name for name, urls in options.items() if f"//{old}:" in urls]

@@ -2,18 +2,10 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import is_forming, quorum_of
-from etcdpilot.diagnosing.data_remedies import (
-    LOOK_AT_ALL,
-    can_be_rebuilt,
-    data_remedy,
-    joining,
-    on_host,
-    reloading,
-    start,
-)
+from etcdpilot.diagnosing.cluster_state import BY_REPAIR, is_forming, is_on, quorum_of
+from etcdpilot.diagnosing.data_remedies import LOOK_AT_ALL, can_be_rebuilt, data_remedy, joining
+from etcdpilot.diagnosing.manager_steps import on_host, reloading, start, start_steps
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
-from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.skipped_releases import skipped_releases
 from etcdpilot.diagnosing.start_faults import (
     FailedMember,
@@ -26,11 +18,10 @@ from etcdpilot.diagnosing.start_remedies import (
     remedy_for,
     rescuing,
     rescuing_without_login,
-    start_commands,
 )
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.libs.systemd_failures import failures
-from etcdpilot.model.advice import Act, Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command
 from etcdpilot.model.code_names import (
     CRASH_LOOP,
     DISK_NEARLY_FULL,
@@ -42,9 +33,9 @@ from etcdpilot.model.code_names import (
     STUCK_LEARNER,
 )
 from etcdpilot.model.edits import ServiceEdit
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean, listed
@@ -171,8 +162,8 @@ def finding(
     elif member.loop:
         why = f"Restarts: {member.examination.restarts}. {why}"
     if drift := drift_behind(crash, member, evidence):
-        return Finding(
-            "CLU-070", severity_of(member, evidence), member.name, drift, why, USE_REPAIR
+        return Finding("CLU-070", severity_of(member, evidence), member.name, drift, why).with_fix(
+            BY_REPAIR
         )
     is_lost = crash.fault is StartFault.LOST_DATA or (member.works and member.examination.unmounted)
     return Finding(
@@ -181,13 +172,12 @@ def finding(
         member.name,
         f"The member {state}: {sentence}.",
         why,
-        remedy,
-    )
+    ).with_fix(remedy)
 
 
 def advice_for(
     member: FailedMember, crash: Crash, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
-) -> Advice:
+) -> Advice | Fix:
     """Advise how to correct a fault, or first how to save data that only the process has."""
     if crash.fault.spoils_data:
         return data_remedy(member, failed, evidence)
@@ -195,7 +185,7 @@ def advice_for(
         if member.hides_only_copy:
             return rescuing_without_login(member)
         if not member.works:
-            return Remedy("Do not restart it: only its process has its data.", rescuing(member))
+            return Fix("Do not restart it: only its process has its data.", rescuing(member))
     if isinstance(evidence.manager, K0s) and is_failed_join(member, evidence) and crash.line:
         return after_failed_join(crash, member, evidence, evidence.manager)
     return remedy_for(crash, member, evidence)
@@ -231,9 +221,9 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     elif is_unfounded(evidence):
         how = "the cluster has not been started yet, as far as its logs and data show"
     data = "No damage was found in its data."
-    remedy = Remedy(
+    remedy = Fix(
         f"{on_host(member)}, start it:",
-        start_commands(member, evidence),
+        start_steps(member, evidence),
         edits=service_edits(member),
     )
     is_new = member.entry is not None and not member.entry.client_urls
@@ -242,11 +232,11 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         data = f"Its data was not checked: {member.examination.data.why}."
     elif member.is_empty:
         data = f"It has no data in {member.location.data}."
-        careful = Remedy(
+        careful = Fix(
             "If it has run before, do not start it empty: mount its disk, or look at all hosts: "
             + LOOK_AT_ALL,
             "If it is new:",
-            start_commands(member, evidence),
+            start_steps(member, evidence),
             edits=service_edits(member),
         )
         remedy = joining(member, evidence, None) if is_new else careful
@@ -255,10 +245,10 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         removal = change_options(
             installed_as(member.location, evidence), {"force-new-cluster": None}
         )
-        remedy = Remedy(warning, removal, reloading(member), remedy)
+        remedy = Fix(warning, removal, reloading(member), remedy)
     reason = member.location.obstacle or how
     what, severity = f"The member is down: {reason}.", severity_of(member, evidence)
-    return Finding(MEMBER_DOWN, severity, member.name, what, data, remedy, reason=reason)
+    return Finding(MEMBER_DOWN, severity, member.name, what, data, reason=reason).with_fix(remedy)
 
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
@@ -277,9 +267,11 @@ def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     todo = "resume it" if "unpause" in resume.words else "kill it and start it again"
     caution = "A former leader that is resumed may delete keys that have a lease."
     task = f"{on_host(member)}, {todo}, unless its data is being copied:"
-    remedy = Remedy(caution, task, resume, edits=edits)
+    remedy = Fix(caution, task, resume, edits=edits)
     what, why = f"The member hangs: its {how}.", "It neither votes nor answers."
-    return Finding(MEMBER_DOWN, severity_of(member, evidence), member.name, what, why, remedy)
+    return Finding(MEMBER_DOWN, severity_of(member, evidence), member.name, what, why).with_fix(
+        remedy
+    )
 
 
 def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:

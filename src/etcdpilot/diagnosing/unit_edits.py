@@ -7,8 +7,8 @@ from typing import NamedTuple
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.libs.systemd_failures import ServiceFailure, failures
 from etcdpilot.libs.systemd_files import unit_settings
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import FileEdit
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.starts import Crash, StartEvidence
 
 LISTS = ("EnvironmentFile", "ReadWritePaths")  # a further line adds to them; an empty one resets
@@ -62,7 +62,7 @@ def set_directive(
     old: Directive | None,
     *,
     is_guess: bool = False,
-) -> Remedy:
+) -> Fix:
     """Replace the `old` line, or remove it for an empty value. The files of a package stay as
     they are, so they get a drop-in."""
     new = f"{name}={value}\n"
@@ -80,4 +80,4 @@ def set_directive(
             new = "".join(f"{name}={each}\n" for each in ("", *filter(None, values)))
         after = f"{text}\n[{old.section if old else 'Service'}]\n{new}".lstrip()
     before = dict(examination.unit.files).get(path)
-    return Remedy(FileEdit(target_of(examination.location), path, before, after, is_guess))
+    return Fix(FileEdit(target_of(examination.location), path, before, after, is_guess))

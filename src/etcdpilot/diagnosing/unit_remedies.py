@@ -4,9 +4,7 @@ import posixpath
 import re
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.data_remedies import (
-    on_host,
-)
+from etcdpilot.diagnosing.manager_steps import on_host
 from etcdpilot.diagnosing.option_edits import installed_as, target_of
 from etcdpilot.diagnosing.start_faults import FailedMember
 from etcdpilot.diagnosing.unit_edits import (
@@ -16,12 +14,13 @@ from etcdpilot.diagnosing.unit_edits import (
     set_directive,
     suspects,
 )
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.edits import (
     AccessEdit,
     BinaryEdit,
     ServiceEdit,
 )
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import BadFile, Crash
 from etcdpilot.rendering.unit_quoting import optional_path
@@ -46,7 +45,7 @@ def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[Servic
     return [edit] if unit.endswith(".service") or member.location.log.container else []
 
 
-def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
     seen, failure, unit = member.examination, failure_of(crash), member.location.log.unit
     culprit = next(iter(suspects(crash, seen)), None)
     name = culprit.line["name"] if culprit else ""
@@ -56,9 +55,9 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case "masked":
             unmask = Command.shell("systemctl unmask {}", unit)
             intro = f"{on_host(member)}, unless it is meant to stay down:"
-            return Remedy(intro, unmask, edits=service_edits(member, unmasks=True))
+            return Fix(intro, unmask, edits=service_edits(member, unmasks=True))
         case "start-limit-hit":
-            return Remedy("Find out what has restarted it.", edits=service_edits(member))
+            return Fix("Find out what has restarted it.", edits=service_edits(member))
         case "dependency":
             return dependency_repair(culprit, member, evidence)
         case "bad-setting" if len(lines := directives(seen, ["ExecStart"])) == 2:
@@ -67,7 +66,7 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
                 return set_directive(seen, "ExecStart", "", lines[0])
         case "USER":
             create = Command.shell("useradd --system {}", member.location.user)
-            return Remedy(f"{on_host(member)}, correct `User`, or create the user:", create)
+            return Fix(f"{on_host(member)}, correct `User`, or create the user:", create)
         case "NAMESPACE" if culprit and name == "ReadWritePaths":  # a dash allows a missing path
             value, is_certain = re.sub(r"(?<!\S)/", "-/", culprit.line["value"]), True
         case "timeout":
@@ -77,24 +76,20 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             value = " ".join(map(optional_path, data_folders(member)))
     if not name:
         task = TASKS.get(crash.failure, "correct what its log names")
-        return Remedy(f"{on_host(member)}, {task}. Its log:", member.location.log.command)
+        return Fix(f"{on_host(member)}, {task}. Its log:", member.location.log.command)
     if evidence.managed and not (culprit and culprit.path.endswith(".conf")):
         change_of_file = f"set `{name}: {value}`" if value else f"remove `{name}`"
         return f"If the cluster file has it in `hosts.service.settings`, {change_of_file} there."
     edit = set_directive(seen, name, value, culprit, is_guess=not is_certain)
-    return Remedy(
-        "" if is_certain else "Provide what this directive needs, or do without it.", edit
-    )
+    return Fix("" if is_certain else "Provide what this directive needs, or do without it.", edit)
 
 
 def dependency_repair(
     culprit: Directive | None, member: FailedMember, evidence: ClusterEvidence
-) -> Remedy:
+) -> Fix:
     """Offer to do without units that do not exist. No drop-in can remove a dependency."""
     intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
-    repair = Remedy(
-        intro, Command.shell("systemctl list-dependencies {}", member.location.log.unit)
-    )
+    repair = Fix(intro, Command.shell("systemctl list-dependencies {}", member.location.log.unit))
     if not culprit or not culprit.path.startswith("/etc/") or member.is_spoiled or evidence.managed:
         return repair
     units = culprit.line["value"].split()
@@ -102,10 +97,10 @@ def dependency_repair(
     edit = set_directive(
         member.examination, culprit.line["name"], " ".join(rest), culprit, is_guess=True
     )
-    return repair if rest == units else Remedy(repair, "If it does not need that unit:", edit)
+    return repair if rest == units else Fix(repair, "If it does not need that unit:", edit)
 
 
-def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
+def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Fix | None:
     """Advise the release that it has last run. A missing directory may be a disk, or a typo."""
     installed = installed_as(member.location, evidence)
     folder, name = posixpath.split(installed.program if installed else "")
@@ -113,10 +108,10 @@ def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None
         return None
     of_peers = {each.version for each in statuses_of(evidence).values()}
     release = member.log.version or (of_peers.pop() if len(of_peers) == 1 else member.data.version)
-    return Remedy(BinaryEdit(target_of(member.location), f"{folder}/{name}", release))
+    return Fix(BinaryEdit(target_of(member.location), f"{folder}/{name}", release))
 
 
-def former_user(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
+def former_user(member: FailedMember, evidence: ClusterEvidence) -> Fix | None:
     """Advise the owner of its data as `User`, if the unit has changed later than the data."""
     seen = member.examination
     owners = {each.owner for each in seen.files}
@@ -131,26 +126,26 @@ def former_user(member: FailedMember, evidence: ClusterEvidence) -> Remedy | Non
     return set_directive(seen, "User", owner, line)
 
 
-def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
     target, user = target_of(member.location), member.location.user
     if file.barrier and file.barrier.path != file.path:
         is_far = file.barrier.path != posixpath.dirname(file.path)
         if is_far and file.barrier.path.endswith("/etcd"):  # its own, and opened to nobody else
-            return Remedy(AccessEdit(target, file.barrier.path, user, "u+x"))
-        return Remedy(AccessEdit(target, file.barrier.path, mode="a+x", is_guess=is_far))
+            return Fix(AccessEdit(target, file.barrier.path, user, "u+x"))
+        return Fix(AccessEdit(target, file.barrier.path, mode="a+x", is_guess=is_far))
     if file.barrier and file.role == "ExecStart":
-        return Remedy(AccessEdit(target, file.path, mode="a+rx"))
+        return Fix(AccessEdit(target, file.path, mode="a+rx"))
     is_of_data = f"{member.location.data}/".startswith(posixpath.join(file.path, ""))
     if file.barrier:
         is_foreign = file.role == "WorkingDirectory" and not is_of_data
-        return Remedy(AccessEdit(target, file.path, user, "u+rX", is_guess=is_foreign))
+        return Fix(AccessEdit(target, file.path, user, "u+rX", is_guess=is_foreign))
     if evidence.managed:
         return ""  # `apply` writes it
     if file.role == "ExecStart" and (binary := new_binary(member, evidence)):
         return binary
     if file.role == "WorkingDirectory":  # its data may be on a disk that is not mounted
         is_guess = is_of_data and not member.data.has_wal
-        return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
+        return Fix(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
     lines = [
         x
         for x in directives(member.examination, ["EnvironmentFile"])

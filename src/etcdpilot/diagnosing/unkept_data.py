@@ -5,7 +5,8 @@ import re
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import ABOUT_RELEASES, standings_of_voters
-from etcdpilot.diagnosing.option_edits import file_edits, recreation
+from etcdpilot.diagnosing.option_edits import file_edits
+from etcdpilot.diagnosing.restart_steps import recreation
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Act, Command, Remedy
@@ -17,6 +18,7 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.etcd.releases import flaws_of, without_flaws
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -63,7 +65,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         )
         is_paused = own is not None and "unpause" in own.examination.resume
         steps = moving(member, engine, has_data=has_data, is_paused=is_paused)
-        finding = finding.instead(Remedy(member.host and f"On {member.host}:", steps))
+        finding = finding.with_fix(Fix(member.host and f"On {member.host}:", steps))
         if fails_for_mounted_file(own, engine):
             waiting.append(finding)
         else:
@@ -115,7 +117,7 @@ def with_image(finding: Finding, member: InstalledMember, engine: Engine) -> Fin
     if tagged and is_flawed and engine.service and not engine.is_bitnami:
         image = f"{tagged[1]}{without_flaws(Version.parse(tagged[2]))}"
         edits = file_edits(member, ServiceKey(member.files, "image").with_value(image))
-        change = Remedy(Remedy(*edits).parts) or change
+        change = Fix(*edits).by_hand or change
     return finding.reworded(Remedy(finding.remedy, change, engine.with_changes))
 
 
@@ -148,13 +150,13 @@ def first_volume(member: InstalledMember, engine: Engine, home: str) -> Remedy:
 
 def moving(
     member: InstalledMember, engine: Engine, *, has_data: bool = True, is_paused: bool = False
-) -> Remedy:
+) -> Fix:
     """Each command needs the success of the one before. A paused member acknowledges no write,
     so its copy is complete."""
     program, name, home = engine.program, engine.unit, f"/var/lib/etcd-{engine.unit}"
     unseen = (each for each in engine.unkept if each.on_host.startswith("/proc/0/"))
     if any(each.storage is Storage.MEMORY or engine.unit_file for each in unseen):
-        return first_volume(member, engine, home)
+        return Fix(first_volume(member, engine, home))
     verb = "pause" if is_paused or (engine.stop_deletes_data and engine.is_up) else "stop"
     copy = Command.shell("mkdir -m 700 {}", home)
     if not is_paused:
@@ -178,7 +180,7 @@ def moving(
     is_edited = all(any(mount in each.text for each in files) for mount in mounts)
     edits = list(file_edits(member, files)) if is_edited and not engine.unit_file else []
     command = recreation(engine, edits)
-    return Remedy(
+    return Fix(
         f"Move the data of one member at a time. Mount {listed(tuple(mounts))}, in place of any mount at that path.",
         *edits,
         mount_in_unit(engine),

@@ -7,7 +7,8 @@ mounts it over data begins with a test of what the disk holds.
 
 from collections.abc import Sequence
 
-from etcdpilot.diagnosing.data_remedies import on_host, stopping
+from etcdpilot.diagnosing.data_remedies import stopping
+from etcdpilot.diagnosing.manager_steps import on_host
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy
 from etcdpilot.model.reports.evidence import ClusterEvidence

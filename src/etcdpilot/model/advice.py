@@ -374,9 +374,20 @@ class AdvisedEdit(Protocol):
         """Tell whether no evidence determines the edit, so that only a person may accept it."""
 
 
+class KeyEdit(AdvisedEdit, Protocol):
+    """Stands for an edit of the cluster file."""
+
+    @property
+    def key(self) -> str:
+        """Return the key that it sets."""
+
+
 class Remedy:
     """What to do. Each argument is a line, and empty ones are left out; a command is indented.
-    `+` continues a line. An edit among the lines words itself; `edits` add no text."""
+    `+` continues a line. An edit among the lines words itself; `edits` add no text.
+
+    An edit of a member is no line: `repair` acts on it, so it belongs into a `Fix`.
+    """
 
     __slots__ = ("edits", "parts")
     parts: tuple[Part, ...]
@@ -384,7 +395,7 @@ class Remedy:
 
     def __init__(
         self,
-        *lines: Advice | Command | AdvisedEdit | tuple[Part, ...] | None,
+        *lines: Advice | Command | KeyEdit | tuple[Part, ...] | None,
         edits: Iterable[AdvisedEdit] = (),
     ) -> None:
         """Join the lines, skip empty ones, indent commands, and collect the edits among them."""

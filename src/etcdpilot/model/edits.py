@@ -12,7 +12,7 @@ from dataclasses import field
 from typing import Any, Protocol
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import INDENT, Act, Advice, Command, Remedy
+from etcdpilot.model.advice import INDENT, Act, Command, Remedy
 
 # Any variable of another program may be a secret, if it shares a line with an option of etcd.
 VARIABLE = re.compile(
@@ -302,7 +302,3 @@ class SetAside:
 
 
 MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit | SetAside
-
-
-def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:
-    return tuple(each for each in Remedy(advice).edits if isinstance(each, MemberEdit))

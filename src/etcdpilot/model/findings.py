@@ -8,9 +8,9 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.facts import FindingFacts
+from etcdpilot.model.facts import FindingFacts, Fix
 
-UNSTATED = FindingFacts()
+NO_FACTS = FindingFacts()
 
 
 class Severity(Enum):
@@ -67,18 +67,13 @@ class Finding:
     container: str = ""  # of the member in `where`
     # The question that it answers with no although the members work. It blocks no backup or repair.
     denies: HealthQuestion | None = None
-    # Decisions read these, and never `remedy`. By default, those from which that was rendered.
-    facts: FindingFacts = field(default=UNSTATED, compare=False)
+    # Decisions read these, and never `remedy`.
+    facts: FindingFacts = field(default=NO_FACTS, compare=False)
     deadline: datetime | None = field(default=None, compare=False)  # when it becomes an outage
     # Makes it a problem of its own among those of its rule and place, such as a client's name.
     about: str = field(default="", compare=False)
     # The part of `what` that explains a symptom, for a reader who has just been told the symptom.
     reason: str = field(default="", compare=False)
-
-    def __post_init__(self) -> None:
-        """Derive the facts from the remedy, unless they were given."""
-        if self.facts is UNSTATED:
-            object.__setattr__(self, "facts", FindingFacts.behind(self.remedy))
 
     @property
     def is_present_fault(self) -> bool:
@@ -96,27 +91,39 @@ class Finding:
         return f"{self.container} (member {self.where})"
 
     @staticmethod
-    def warning(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+    def warning(
+        rule: str, where: str, what: str, why: str = "", remedy: Advice | Fix = ""
+    ) -> Finding:
         """Make a finding about something that still works today."""
-        return Finding(rule, Severity.WARNING, where, what, why, remedy)
+        return Finding(rule, Severity.WARNING, where, what, why).with_fix(remedy)
 
     @staticmethod
-    def error(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+    def error(
+        rule: str, where: str, what: str, why: str = "", remedy: Advice | Fix = ""
+    ) -> Finding:
         """Make a finding about something that ought to work, and does not."""
-        return Finding(rule, Severity.ERROR, where, what, why, remedy)
+        return Finding(rule, Severity.ERROR, where, what, why).with_fix(remedy)
 
     @staticmethod
-    def critical(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+    def critical(
+        rule: str, where: str, what: str, why: str = "", remedy: Advice | Fix = ""
+    ) -> Finding:
         """Make a finding about an outage, or an imminent loss of quorum or data."""
-        return Finding(rule, Severity.CRITICAL, where, what, why, remedy)
+        return Finding(rule, Severity.CRITICAL, where, what, why).with_fix(remedy)
 
     def reworded(self, remedy: Advice) -> Finding:
         """Return a copy with other advice for people. The facts that `repair` reads stay."""
         return replace(self, remedy=remedy)
 
+    def with_fix(self, fix: Advice | Fix) -> Finding:
+        """Return a copy with the facts and the advice of this fix. Mere advice states no facts."""
+        if isinstance(fix, Fix):
+            return replace(self, remedy=fix.advice, facts=fix.facts)
+        return self.instead(fix)
+
     def instead(self, remedy: Advice) -> Finding:
-        """Return a copy with another remedy, which replaces the facts that `repair` acts on."""
-        return replace(self, remedy=remedy, facts=FindingFacts.behind(remedy))
+        """Return a copy with other advice and without facts, so that `repair` does not act."""
+        return replace(self, remedy=remedy, facts=NO_FACTS)
 
     def because_of(self, cause: Finding, remedy: Advice) -> Finding:
         """Return a copy that names another finding as its cause, and has this remedy instead."""

@@ -257,6 +257,11 @@ def first_repair(advice: Advice) -> Command | None:
     return Command(words=first.words) if first and first.verb in (*PURPOSES, "repair") else None
 
 
+def repairs_in(advice: Advice) -> set[str]:
+    """Return the verbs of its commands that change members."""
+    return {each.verb for each in Remedy(advice).commands} & {*PURPOSES, "repair"}
+
+
 def cautions_in(advice: Advice) -> Remedy:
     """Return the other lines of advice that names `repair`, or nothing if it does not.
 
@@ -344,7 +349,7 @@ def notes_in(advice: Advice) -> Remedy:
     Commands, the lines that lead to them and the wording of edits are dropped.
     """
     remedy = Remedy(advice)
-    of_edits = Remedy(*remedy.edits).lines()
+    of_edits = Remedy(*(each.wording for each in remedy.edits)).lines()
     prose = (line for line in remedy.lines() if line not in of_edits and not Remedy(line).commands)
     notes = (line for line in prose if line and not str(line[-1]).endswith(":"))
     return Remedy(*notes, edits=remedy.edits)

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.facts import DRIFT
+from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import notice_period
 from etcdpilot.model.spec.certificates import (
@@ -49,13 +49,13 @@ class CertificateContext:
     needs_person: bool = False  # for its renewal, so a short life is announced earlier
 
     def finding(
-        self, rule: str, severity: Severity, what: str, why: str, remedy: Advice
+        self, rule: str, severity: Severity, what: str, why: str, remedy: Advice | Fix
     ) -> Finding:
-        return Finding(rule, severity, self.where, what, why, remedy)
+        return Finding(rule, severity, self.where, what, why).with_fix(remedy)
 
-    def blocker(self, rule: str, what: str, why: str, remedy: Advice) -> Finding:
+    def blocker(self, rule: str, what: str, why: str, remedy: Advice | Fix) -> Finding:
         """Report an error with which connections fail."""
-        return Finding(rule, Severity.ERROR, self.where, what, why, remedy, stops=True)
+        return Finding(rule, Severity.ERROR, self.where, what, why, stops=True).with_fix(remedy)
 
 
 def check_certificate(
@@ -297,7 +297,7 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         what = f"has a key file with mode {use.key_mode & 0o7777:04o}"
         remedy = "Give the key file the mode 0600, with `chmod 600`."
         if use.issuer is IssuedBy.ETCDPILOT:
-            remedy = DRIFT.advice("Give the key file the mode 0600")
+            remedy = DRIFT.fix("Give the key file the mode 0600")
         if use.key_is_installed:
             remedy = "Let etcd's user own the key file, and give it the mode 0600."
         severity = Severity.WARNING if use.key_is_installed else Severity.ERROR

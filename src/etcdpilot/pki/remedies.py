@@ -5,7 +5,15 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.facts import AGING_CA, BAD_CERTIFICATE, DRIFT, EXPIRED_CA, LOCKED_OUT, Ailment
+from etcdpilot.model.facts import (
+    AGING_CA,
+    BAD_CERTIFICATE,
+    DRIFT,
+    EXPIRED_CA,
+    LOCKED_OUT,
+    Ailment,
+    Fix,
+)
 
 
 class IssuedBy(Enum):
@@ -26,19 +34,19 @@ class IssuedBy(Enum):
 
 def issue_again(
     issuer: IssuedBy, what: str = "Issue it again", ailment: Ailment = BAD_CERTIFICATE
-) -> Advice:
+) -> Advice | Fix:
     """State the ailment only if etcdpilot can cure it."""
     if issuer in (IssuedBy.ETCDPILOT, IssuedBy.KUBEADM):
-        return ailment.advice(what)
+        return ailment.fix(what)
     return issue_by(issuer, what, ailment.command)
 
 
-def issue_by(issuer: IssuedBy, what: str, command: Command) -> Advice:
+def issue_by(issuer: IssuedBy, what: str, command: Command) -> Advice | Fix:
     match issuer:
         case IssuedBy.ETCDPILOT | IssuedBy.KUBEADM:
             return f"{what}: " + command
         case IssuedBy.USER:
-            return DRIFT.advice(f"{what}, replace the old files, and run")
+            return DRIFT.fix(f"{what}, replace the old files, and run")
         case IssuedBy.REQUEST:
             request, import_ = Command("pki request"), Command("pki import FILES…")
             return Remedy(
@@ -50,9 +58,9 @@ def issue_by(issuer: IssuedBy, what: str, command: Command) -> Advice:
             return f"{what}. If etcdpilot has issued it: " + command
 
 
-def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
+def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice | Fix:
     if issuer is IssuedBy.KUBEADM and expired:
-        return LOCKED_OUT.advice("Renew it with the same key, and restart the members")
+        return LOCKED_OUT.fix("Renew it with the same key, and restart the members")
     if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER, IssuedBy.KUBEADM):
         return (
             "Create a new CA. First let all members and clients trust both, then issue all certificates from the "

@@ -7,7 +7,6 @@ import pytest
 from etcdpilot.applying import corrections
 from etcdpilot.diagnosing.option_edits import change_options, target_of
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.edits import member_edits
 from tests.unit.diagnosing.installed_files import after_edits
 from tests.unit.diagnosing.sound_members import DATA, member, sound
 
@@ -26,7 +25,7 @@ async def test_no_rollback_starts_another_history(
     tmp_path, monkeypatch, option, old, goes_back, was_interrupted
 ):
     installed = member(tmp_path, 2, {option: old})
-    edits = tuple(member_edits(change_options(installed, {option: sound(2).get(option)})))
+    edits = tuple(change_options(installed, {option: sound(2).get(option)}).facts.edits)
     correction = MemberCorrection(target_of(installed), edits, "", DATA, "", was_working=True)
     if was_interrupted:
         installed = after_edits(tmp_path / "h2", edits)

@@ -7,6 +7,7 @@ from etcdpilot.console.repair.questions import unanswered
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, Rejoin
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.workflows.repair.guesses import question_about_guess
@@ -22,7 +23,7 @@ EVERY_OPTION |= {("--delete-history",)}
 
 
 def fault(*edits):
-    return Finding("CLU-004", Severity.ERROR, "a", "It is down.", remedy=Remedy(*edits))
+    return Finding("CLU-004", Severity.ERROR, "a", "It is down.").with_fix(Fix(*edits))
 
 
 def about_hosts(option, *names):

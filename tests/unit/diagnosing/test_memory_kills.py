@@ -9,7 +9,6 @@ from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.model.edits import member_edits
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember, LogSource
@@ -52,7 +51,7 @@ def test_repeated_kills_name_the_limit_and_the_script(evidence, events, state):
     first, *others = findings(evidence, events, state=state)
     assert first.severity.is_bad and "48 MiB, from /bin/wrapper" in first.what
     assert "--memory=1024M" in str(first.remedy)
-    assert not [each for each in (first, *others) if member_edits(each.remedy)]
+    assert not [each for each in (first, *others) if each.facts.edits]
 
 
 def test_one_kill_of_a_member_that_serves_again_is_a_warning():

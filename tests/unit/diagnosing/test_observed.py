@@ -10,7 +10,6 @@ import pytest
 from etcdpilot.diagnosing.log_events import deserves_finding
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.edits import member_edits
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -147,7 +146,7 @@ def test_a_failed_join_of_k0s_keeps_the_recovery_and_forbids_the_restart(first):
     advice = Remedy(*(each.remedy for each in findings))
     assert "peerAddress" in str(findings[0].remedy) and "Do not restart" in str(findings[0].remedy)
     assert "repair --rebuild" in str(advice) and "start it" not in str(advice).lower()
-    assert "no other member answers" not in findings[0].what and not member_edits(advice)
+    assert "no other member answers" not in findings[0].what and not advice.edits
 
 
 def test_the_ca_of_one_named_host_accuses_no_other(tmp_path):
@@ -163,7 +162,7 @@ def test_a_host_name_in_a_listener_gets_its_file_and_a_correction(tmp_path):
     host = sound_members.member(tmp_path, 2, named)
     start = start_of(host, fatal("expected IP in URL for binding (https://node2:2380)"))
     first, *_ = diagnose(all_down(start, installed=(host,)))
-    assert "/etc/default/etcd" in str(first.remedy) and member_edits(first.remedy)
+    assert "/etc/default/etcd" in str(first.remedy) and first.facts.edits
 
 
 @pytest.mark.parametrize("runs", [False, None, True])

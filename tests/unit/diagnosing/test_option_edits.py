@@ -30,7 +30,7 @@ def test_options_are_set_added_and_removed(tmp_path: Path, layout: str) -> None:
         {"name": "c", "peer-key-file": "/p.key", "initial-cluster": "c=http://[::1]:2380"},
     ):
         wanted = {name: value for name, value in {**member.options, **changes}.items() if value}
-        member = after_edits(tmp_path, change_options(member, changes).edits)
+        member = after_edits(tmp_path, change_options(member, changes).facts.edits)
         assert member.options == wanted
 
 
@@ -42,7 +42,7 @@ def test_a_configuration_file_gets_sections_and_types(tmp_path: Path) -> None:
         "grpc-keepalive-timeout": "2s",
         "log-outputs": "stderr",
     }
-    member = after_edits(tmp_path, change_options(install(tmp_path, files), changes).edits)
+    member = after_edits(tmp_path, change_options(install(tmp_path, files), changes).facts.edits)
     assert yaml.safe_load(member.files[-1].text) == {
         "peer-transport-security": {"auto-tls": True, "client-cert-auth": True},
         "auto-compaction-retention": "1",
@@ -61,7 +61,7 @@ def test_the_advice_shows_the_changed_line_and_no_other(tmp_path: Path) -> None:
 def test_files_that_are_not_understood_get_a_sentence(tmp_path: Path) -> None:
     member = install(tmp_path, {UNIT: "[Service]\nExecStart=/opt/wrap /usr/bin/etcd --name a\n"})
     remedy = change_options(member, {"name": "b"})
-    assert not remedy.edits and "`name=b`" in str(remedy)
+    assert not remedy.facts.edits and "`name=b`" in str(remedy)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,6 @@ import pytest
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.systemd_failures import failure_in
-from etcdpilot.model.edits import member_edits
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile
 from etcdpilot.observing.starts.units import journal_report, unit_report
@@ -43,7 +42,7 @@ def test_a_crash_loop_without_a_log_is_never_called_stopped(result):
 
 
 def test_a_timeout_is_the_cause_unless_the_member_waited_for_a_quorum():
-    (edit,) = member_edits(first(TIMEOUT, STOPS, unit=unit()).remedy)
+    (edit,) = first(TIMEOUT, STOPS, unit=unit()).facts.edits
     assert edit.path.startswith("/etc/systemd/system/etcd.service.d/") and not edit.is_guess
     assert edit.after == "[Service]\nTimeoutStartSec=infinity\n"
     assert first(*ELECTIONS, TIMEOUT, unit=unit(Result="timeout")).rule == "CLU-004"
@@ -60,7 +59,7 @@ def test_a_timeout_is_the_cause_unless_the_member_waited_for_a_quorum():
 )
 def test_a_limit_is_named_and_lifted_in_its_own_file(line, directive):
     finding = first(line, unit=unit(f"{directive}\nUser=etcd\n", "/etc/a.conf"))
-    (edit,) = member_edits(finding.remedy)
+    (edit,) = finding.facts.edits
     assert directive in finding.what and edit.path == "/etc/a.conf"
     assert directive not in edit.after and edit.after.endswith("\nUser=etcd\n")
 
@@ -104,5 +103,5 @@ def test_a_new_owner_of_a_working_directory_beside_the_data_is_a_guess(path, is_
     barrier = ListedFile(path, 0, 0, "root", 0o40700, 0)
     denied = BadFile("WorkingDirectory", path, FileState.DENIED, barrier)
     finding = first(unit=unit(Result="exit-code", ExecMainStatus=200), bad_files=(denied,))
-    (edit,) = member_edits(finding.remedy)
+    (edit,) = finding.facts.edits
     assert edit.is_guess is is_guess

@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.views.member import Mistake
 from etcdpilot.diagnosing.views.together import checked_together
 from etcdpilot.hosts.script_output import Answers
 from etcdpilot.lint.texts import Document
-from etcdpilot.model.edits import Rejoin, member_edits
+from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import (
@@ -78,7 +78,7 @@ def with_second(root: Path, second: InstalledMember, *lines: str, **changes):
 )
 def test_the_other_views_determine_the_right_value(tmp_path: Path, changes) -> None:
     first, *_ = with_second(tmp_path, member(tmp_path, 2, changes), ENDS)
-    edits = member_edits(first.remedy)
+    edits = first.facts.edits
     assert first.where == "m2" and not any(each.is_guess for each in edits)
     assert after_edits(tmp_path / "h2", edits).options == sound(2)
 
@@ -96,7 +96,7 @@ def test_a_fault_of_all_members_is_one_finding_with_all_edits(tmp_path: Path) ->
     wrong = {"snapshot-count": None, "snapshot-cuont": "5000"}
     installed = tuple(member(tmp_path, n, wrong, "flags") for n in (1, 2, 3))
     first, *rest = diagnose(all_down(*(start_of(x, ENDS) for x in installed), installed=installed))
-    assert first.rule == "LINT-001" and not any(member_edits(each.remedy) for each in rest)
+    assert first.rule == "LINT-001" and not any(each.facts.edits for each in rest)
     for number in (1, 2, 3):
         assert after_edits(tmp_path / f"h{number}", first.remedy.edits).options == sound(number)
 
@@ -105,7 +105,7 @@ def test_data_beside_the_data_directory_is_not_given_up(tmp_path: Path) -> None:
     found = with_second(
         tmp_path, member(tmp_path, 2, {"data-dir": f"{DATA}/new"}), ENDS, data=EMPTY
     )
-    edits = [edit for each in found for edit in member_edits(each.remedy)]
+    edits = [edit for each in found for edit in each.facts.edits]
     assert not any(isinstance(each, Rejoin) for each in edits)
     assert after_edits(tmp_path / "h2", edits).options == sound(2)
 
@@ -120,7 +120,7 @@ def test_an_old_copy_is_not_taken_for_lost_data(tmp_path: Path) -> None:
 
 def test_a_misspelled_option_that_would_move_the_data_is_not_turned_on(tmp_path: Path) -> None:
     second = member(tmp_path, 2, {"wal-dri": "/fast", "force-new-clustr": "true"})
-    edits = [x for each in with_second(tmp_path, second, ENDS) for x in member_edits(each.remedy)]
+    edits = [x for each in with_second(tmp_path, second, ENDS) for x in each.facts.edits]
     assert not after_edits(tmp_path / "h2", edits).options.keys() & {"wal-dir", "force-new-cluster"}
 
 
@@ -245,7 +245,7 @@ def test_a_peer_name_that_does_not_resolve_is_the_cause(tmp_path: Path, view, na
     logs = () if view else (log(1, lookup),)
     first, *_ = diagnose(all_down(*starts, installed=installed, logs=logs))
     assert f"do not resolve on its host: {name}." in first.what
-    assert not member_edits(first.remedy)
+    assert not first.facts.edits
 
 
 def test_a_url_is_not_the_cause_of_a_denied_file(tmp_path: Path) -> None:
@@ -267,7 +267,7 @@ def test_a_localhost_that_resolves_to_another_machine_is_named_and_replaced(tmp_
     line = fatal("listen tcp 10.9.9.9:2380: bind: cannot assign requested address")
     first, *_ = with_second(tmp_path, second, line)
     assert "resolves to 10.9.9.9" in first.what and "/etc/hosts" in first.why
-    options = after_edits(tmp_path / "h2", member_edits(first.remedy)).options
+    options = after_edits(tmp_path / "h2", first.facts.edits).options
     assert options["listen-peer-urls"] == "https://10.0.0.12:2380,https://127.0.0.1:2380"
 
 
@@ -284,7 +284,7 @@ def journal(served: dict[str, str], ending: str = ENDS):
 
 
 def certain_edits(evidence):
-    return [each for each in member_edits(diagnose(evidence)[0].remedy) if not each.is_guess]
+    return [each for each in diagnose(evidence)[0].facts.edits if not each.is_guess]
 
 
 def corrected(root: Path, only: InstalledMember, **changes):
@@ -348,13 +348,13 @@ def test_starting_empty_members_is_a_guess_because_journals_get_lost_too(tmp_pat
     first, *_ = diagnose(
         all_down(*(start_of(x, data=EMPTY) for x in installed), installed=installed)
     )
-    assert [x.target.host for x in member_edits(first.remedy) if x.is_guess] == ["h1", "h2", "h3"]
+    assert [x.target.host for x in first.facts.edits if x.is_guess] == ["h1", "h2", "h3"]
 
 
 def test_a_working_member_that_advertises_its_neighbour_is_corrected(tmp_path: Path) -> None:
     second = member(tmp_path, 2, {"advertise-client-urls": "https://10.0.0.13:2379"})
     first, *_ = with_second(tmp_path, second)
-    assert after_edits(tmp_path / "h2", member_edits(first.remedy)).options == sound(2)
+    assert after_edits(tmp_path / "h2", first.facts.edits).options == sound(2)
 
 
 def test_no_data_is_given_up_while_another_member_forces_a_new_cluster(tmp_path: Path) -> None:
@@ -392,7 +392,7 @@ def test_a_file_that_is_empty_or_misread_is_mended(tmp_path: Path, layout, old, 
     files[path] = re.sub(old, new, files[path])
     second = member(tmp_path, 2, layout=layout)
     second = replace(install(tmp_path / "h2", files), seen=second.seen)
-    edits = member_edits(with_second(tmp_path, second, ENDS)[0].remedy)
+    edits = with_second(tmp_path, second, ENDS)[0].facts.edits
     assert edits[0].path == path and not any(each.is_guess for each in edits)
     assert after_edits(tmp_path / "h2", edits).options == sound(2)
 
@@ -461,7 +461,7 @@ def test_an_environment_file_that_gave_nothing_may_be_missing(tmp_path: Path, lo
         unit=UnitReport(files=((UNIT, f"{START}\nEnvironmentFile=/gone\n"),)),
         bad_files=(BadFile("EnvironmentFile", "/gone", FileState.MISSING),),
     )
-    (edit,) = member_edits(diagnose(all_down(start))[0].remedy)
+    (edit,) = diagnose(all_down(start))[0].facts.edits
     assert edit.after.endswith("=-/gone\n") and edit.is_guess == bool(lost)
 
 

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from etcdpilot.diagnosing.option_edits import change_options, recreation
+from etcdpilot.diagnosing.option_edits import change_options
+from etcdpilot.diagnosing.restart_steps import recreation
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.unkept_data import moving, with_image
 from etcdpilot.etcd.endpoints import Endpoint
@@ -164,9 +165,9 @@ async def test_data_without_a_lasting_volume_comes_first_and_no_advice_deletes_i
 def test_a_volume_that_a_stop_deletes_is_copied_to_the_path_that_is_mounted_then():
     anonymous = NAMED | {"Name": "a" * 64}
     (member,) = found("etcd", "--data-dir=/d", AutoRemove=True, source=anonymous)
-    advice = moving(member, replace(member.engine, is_up=True))
-    words = advice.commands[0].words
-    assert f"{words[words.index('cp') + 3]}:/d" in str(advice)
+    fix = moving(member, replace(member.engine, is_up=True))
+    words = fix.advice.commands[0].words
+    assert f"{words[words.index('cp') + 3]}:/d" in str(fix)
 
 
 def test_clients_proxies_and_pods_are_no_members():
@@ -260,14 +261,14 @@ def test_a_mount_is_added_unless_other_services_would_get_it(written, mounts):
 @pytest.mark.parametrize("others", [[], ["TZ=UTC"]])
 def test_the_last_variable_takes_its_key_with_it(others):
     (member,) = found("etcd", "--data-dir=/d", env=["ETCD_NAME=a", *others])
-    (edit,) = change_options(member, {"name": None}).edits
+    (edit,) = change_options(member, {"name": None}).facts.edits
     assert yaml.safe_load(edit.after)["services"]["etcd"].get("environment", []) == others
 
 
 @pytest.mark.parametrize("how", [{}, {"env": PRIVATE}, {"CapAdd": ["SYS_NICE"]}, {"AutoRemove": 1}])
 def test_docker_run_is_printed_only_if_it_drops_no_setting_and_shows_no_secret(how):
     (member,) = found("etcd", "--data-dir=/d", Binds=["/volume:/d"], **{"env": [], **how})
-    command = recreation(member.engine, change_options(member, {"name": "a"}).edits)
+    command = recreation(member.engine, change_options(member, {"name": "a"}).facts.edits)
     end = "-v /volume:/d --entrypoint etcd etcd:v1 --data-dir=/d --name=a"
     assert command is None if how else str(command).endswith(end)
 

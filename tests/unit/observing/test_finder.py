@@ -123,7 +123,7 @@ def test_an_option_is_changed_where_it_takes_effect(machine, install, text):
     install(machine, text) if install else machine.unit("etcd", text)
     member = only(machine)
     assert member.options == {"name": "a", "data-dir": "/d"} and not member.is_data_guessed
-    edits = change_options(member, {"data-dir": "/e", "name": None, "cors": "a,b"}).edits
+    edits = change_options(member, {"data-dir": "/e", "name": None, "cors": "a,b"}).facts.edits
     assert after_edits(member, edits).options == {"data-dir": "/e", "cors": "a,b"}
 
 
@@ -138,7 +138,9 @@ def test_a_start_script_is_for_the_owner_of_its_log(machine):
     machine.outputs["findmnt"] = "/opt/go.sh\0"
     assert not find_members(machine)
     machine.outputs["stat -c"] = "0 0"
-    assert only(machine).data == "/srv/d" and change_options(only(machine), {"name": "b"}).edits
+    assert (
+        only(machine).data == "/srv/d" and change_options(only(machine), {"name": "b"}).facts.edits
+    )
     machine.outputs["of_root"] = "another user can change it"
     assert not find_members(machine)
     machine.outputs["stat -c"] = "999 1001"

@@ -13,18 +13,7 @@ from lab.support.paths import ROOT
 SOURCE = ROOT / "src/etcdpilot"
 DECIDING = ("planning", "applying", "hosts", "drivers", "workflows", "features/operator")
 DIAGNOSING = ("diagnosing", "observing", "workflows/doctor")
-# These files and functions turn advice into other advice.
-REWORDING = {
-    "workflows/repair/advice.py",
-    "workflows/repair/advice_in_run.py",
-    "workflows/members/membership.py:add",
-    "workflows/context/stored_copies.py",
-    "planning/checks/general_checks.py:with_safe_advice",
-    "planning/commands/external.py:for_external_cluster",
-    "features/operator/conditions.py:repairs_in",
-    "features/operator/sources.py:with_newest_data",
-}
-READERS = "first_repair|member_edits|names_repair|agrees|cautions_in"
+READERS = "first_repair|names_repair|agrees|cautions_in"
 MAY_READ = re.compile(
     rf"(remedy|advice|\))\.(commands|edits|actions)|(remedy|advice) ([=!]=|in) |\b({READERS})\("
 )
@@ -51,11 +40,6 @@ def reads_advice(node):
 
 
 def reads_in(node, file):
-    if (
-        isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-        and f"{file}:{node.name}" in REWORDING
-    ):
-        return
     if reads_advice(node):
         yield f"{file}:{node.lineno}"
     for child in ast.iter_child_nodes(node):
@@ -73,8 +57,7 @@ def trees_in(packages, suspicious):
 def test_no_decision_looks_into_advice():
     places = []
     for file, tree in trees_in(DECIDING, MAY_READ):
-        if file not in REWORDING:
-            places += reads_in(tree, file)
+        places += reads_in(tree, file)
     assert places == []
 
 
@@ -100,7 +83,7 @@ def replaces_remedy(node):
 
 
 def test_new_advice_for_a_finding_says_whether_its_cure_still_holds():
-    """Use `reworded` or `instead`. With `replace`, `repair` would do what the text now forbids."""
+    """Use `reworded`, `instead` or `with_fix`. After `replace`, the old facts would hold."""
     places = []
     for file, tree in trees_in(DIAGNOSING, re.compile("remedy=")):
         places += (f"{file}:{node.lineno}" for node in ast.walk(tree) if replaces_remedy(node))

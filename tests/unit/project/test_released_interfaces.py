@@ -36,9 +36,18 @@ def test_all_released_commits_are_recorded():
     assert {path.parent.name for path in HERE.glob("*/names.txt")} == set(RELEASES)
 
 
+# Neither exported nor documented: see docs/reference/compatibility.md.
+WITHDRAWN = ("python Prescription", "python FindingFacts.behind")
+
+
+def names_of(release):
+    names = read_facts(HERE / release / "names.txt")
+    return {subject: words for subject, words in names.items() if not subject.startswith(WITHDRAWN)}
+
+
 def test_commands_flags_keys_and_python_names_of_all_releases_still_exist():
     today = inspection.names()
-    broken = {each: breaks(read_facts(HERE / each / "names.txt"), today) for each in RELEASES}
+    broken = {each: breaks(names_of(each), today) for each in RELEASES}
     assert broken == {each: [] for each in RELEASES}
 
 

@@ -93,7 +93,12 @@ def untyped(node: ast.AST, *, is_command: bool = False) -> Iterator[tuple[int, s
         if COMMANDS.search(text) if is_command else is_step:
             yield node.lineno, text
         return
-    is_of_ailment = isinstance(node, ast.Call) and called(node) in ("advice", "steps")
+    is_of_ailment = isinstance(node, ast.Call) and called(node) in (
+        "advice",
+        "steps",
+        "fix",
+        "fix_in_steps",
+    )
     purpose = node.args[:1] if is_of_ailment else []  # it gets its colon and its command there
     for child in (each for each in ast.iter_child_nodes(node) if each not in purpose):
         yield from untyped(child, is_command=is_command)

@@ -16,9 +16,9 @@ from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.rewording import for_external_cluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external import endpoints_of, names_of
-from etcdpilot.planning.commands.external import for_external_cluster
 from etcdpilot.workflows.context.external import option_for
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 

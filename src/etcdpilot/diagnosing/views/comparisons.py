@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.cluster_state import is_on, statuses_of
 from etcdpilot.diagnosing.option_edits import target_of
-from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command

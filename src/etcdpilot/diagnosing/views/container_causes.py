@@ -9,13 +9,15 @@ from difflib import get_close_matches
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import file_edits, target_of, with_same_data
+from etcdpilot.diagnosing.restart_steps import with_edits
 from etcdpilot.diagnosing.start_faults import denied_path
 from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Command, instruct
 from etcdpilot.model.code_names import BAD_CONTAINER_SETTING, EMPTY_CONTAINER
 from etcdpilot.model.edits import AccessEdit, SetAside
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
@@ -67,9 +69,9 @@ class ContainerCauses:
                 files = ServiceKey(files, "environment").with_variable(variable(name), value or "")
         return files
 
-    def editing(self, task: str, files: Files, *, is_guess: bool = False) -> Remedy:
-        edits = file_edits(self.installed, files, is_guess=is_guess)
-        return Remedy(task, *edits, "Then, one member at a time:", self.engine.with_changes)
+    def editing(self, task: str, files: Files, *, is_guess: bool = False) -> Fix:
+        edits = list(file_edits(self.installed, files, is_guess=is_guess))
+        return Fix(task, *edits, "Then, one member at a time:", with_edits(self.engine, edits))
 
     def missing_program(self) -> Iterator[Mistake]:
         if self.engine.lacks_program:
@@ -139,9 +141,10 @@ class ContainerCauses:
         stops = [
             each.manager.stop for each in member.evidence.installed if is_blank and member.others
         ]
-        todo = Remedy(
+        edits = list(file_edits(self.installed, files, is_guess=True))
+        todo = Fix(
             f"If that is its data, and no client has written since, {task}.",
-            *file_edits(self.installed, files, is_guess=True),
+            *edits,
             instruct(
                 "Stop all members before you start the first: the two histories must not meet.",
                 Act.STOP_ALL,
@@ -150,7 +153,7 @@ class ContainerCauses:
             else "",
             *(stops if self.installed is member.evidence.installed[0] else ()),
             "Then create it again:",
-            replace(engine, folders=()).with_changes,
+            with_edits(replace(engine, folders=()), edits),
         )
         own = engine.folders[0]
         what = f"Its `data-dir` {own.path} ({own.mount or 'on no volume'}) has no keys, but there is data in {folder}."
@@ -208,7 +211,7 @@ class ContainerCauses:
         elif "Updating member" in line and self.engine.has_member_id and not self.engine.unkept:
             cause = f"Bitnami's script fails to update the member with the ID in {note}"
             edit = SetAside(target_of(self.installed), (note,))
-            todo = Remedy(
+            todo = Fix(
                 "etcd does not need that file. This renames it:", Command("repair"), edits=[edit]
             )
         else:
@@ -234,7 +237,7 @@ class ContainerCauses:
         if edits:
             what = f"The member does not start: its user {user} may not read {denied}."
             task = "If other programs use these files, mount a copy that belongs to it. Otherwise:"
-            todo = Remedy(task, *edits, "Then start it:", self.engine.start)
+            todo = Fix(task, *edits, "Then start it:", self.engine.start)
             yield Mistake("DATA-020", what, "A mounted file keeps its owner and mode.", todo=todo)
 
     def foreign_peer_url(self) -> Iterator[Mistake]:
@@ -278,7 +281,7 @@ class ContainerCauses:
             create = (
                 Command.shell("{} network create {}", engine.program, network) if is_new else None
             )
-            todo = Remedy("Put all members on one network.", create, self.editing("", files))
+            todo = Fix("Put all members on one network.", create, self.editing("", files))
             yield Mistake(BAD_CONTAINER_SETTING, what, f"They cannot resolve {name}.", todo=todo)
         elif name not in engine.aliases:
             what = (

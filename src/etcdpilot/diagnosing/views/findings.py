@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
+from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, standing
 from etcdpilot.diagnosing.option_edits import (
     change_options,
     file_edits,
@@ -11,12 +11,12 @@ from etcdpilot.diagnosing.option_edits import (
     target_of,
     with_same_data,
 )
-from etcdpilot.diagnosing.options import is_on
+from etcdpilot.diagnosing.restart_steps import with_edits
 from etcdpilot.diagnosing.start_faults import failed_members, running_name
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Advice, Command, instruct
 from etcdpilot.model.code_names import (
     BAD_OPTION_VALUE,
     CONFIGURATION_NOT_LOADED,
@@ -30,6 +30,7 @@ from etcdpilot.model.code_names import (
     RISKY_OPTION,
 )
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
@@ -71,8 +72,8 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
         severity = worst if mistakes[0].is_cause else Severity.WARNING
         what = clean(" ".join(dict.fromkeys(each.what for each in mistakes)))
         why = clean(" ".join(dict.fromkeys(each.why for each in mistakes if each.why)))
-        remedy = Remedy(of_container.todo) if of_container else remedy_for(member, mistakes)
-        own = Finding(mistakes[0].rule, severity, member.name, what, why, remedy)
+        remedy = Fix(of_container.todo) if of_container else remedy_for(member, mistakes)
+        own = Finding(mistakes[0].rule, severity, member.name, what, why).with_fix(remedy)
         if not (of_container or member.is_cured_by(mistakes)):
             found = [*found, own]  # the fatal line stays first, and keeps its advice
             continue
@@ -179,11 +180,11 @@ def shared_name(members: Sequence[MemberComparison], severity: Severity) -> Find
         changes = {"name": names[url], "initial-cluster": cluster}
         remedies.append(remedy_for(member, [Mistake("CLU-070", "", "", changes, is_guess=True)]))
     if len(urls) < len(names):
-        remedies = [Remedy("Give each its own name, or run this again with the hosts of all.")]
+        remedies = [Fix("Give each its own name, or run this again with the hosts of all.")]
     hosts = listed(tuple(each.installed.host or each.installed.where for each in members))
     what = clean(f"{len(members)} members have the same `name`, {members[0].name}: on {hosts}.")
     why = "etcd takes them for one member with several peer URLs. None has data yet."
-    return Finding("CLU-070", severity, CLUSTER, what, why, Remedy(*remedies))
+    return Finding("CLU-070", severity, CLUSTER, what, why).with_fix(Fix(*remedies))
 
 
 def container_mistake(member: MemberComparison, of_options: Sequence[Mistake]) -> Mistake | None:
@@ -244,7 +245,7 @@ def mistakes_of(member: MemberComparison) -> list[Mistake]:
     return [*outdated, *(linted or compared)]
 
 
-def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Remedy:
+def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Fix:
     """Every edit implies a start, which a member that has lost its data must not get unasked."""
     from etcdpilot.lint.member_files import MemberFiles
     from etcdpilot.lint.texts import compatible
@@ -265,20 +266,20 @@ def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Remedy:
     corrected = with_same_data(installed, changed.files)
     edits: list[MemberEdit] = list(file_edits(installed, corrected, is_guess=is_guess))
     edits += (replace(edit, is_guess=is_guess) for each in mistakes for edit in each.edits)
-    by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
+    by_hand: list[Advice | Fix] = [
+        x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)
+    ]
     by_hand += [each.todo for each in mistakes if not (edits and each.changes)]
-    remedy = Remedy(
-        "Check first that this is what you meant." if is_guess else "", *edits, *by_hand
-    )
+    remedy = Fix("Check first that this is what you meant." if is_guess else "", *edits, *by_hand)
     if is_empty:
-        return Remedy(remedy, "Do not start it yet: it has no data.")
+        return Fix(remedy, "Do not start it yet: it has no data.")
     if installed.engine:
         lead = "Then, one member at a time:" if remedy else "Recreate one member at a time:"
-        return Remedy(remedy, lead, installed.engine.with_changes)
+        return Fix(remedy, lead, with_edits(installed.engine, edits))
     if installed.manager.is_outside_systemd:
-        return Remedy(remedy, "Restart one member at a time:", installed.manager.with_changes)
+        return Fix(remedy, "Restart one member at a time:", installed.manager.with_changes)
     if not installed.log.unit or not (edits or mistakes[0].rule == CONFIGURATION_NOT_LOADED):
-        return remedy or Remedy(instruct("Correct the file, and restart the member.", Act.RESTART))
+        return remedy or Fix(instruct("Correct the file, and restart the member.", Act.RESTART))
     careful = (
         instruct("Restart one member at a time, and only while the others work.", Act.RESTART)
         if member.state.works
@@ -289,6 +290,6 @@ def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Remedy:
             "Stop all members before you start the first: the two histories must not meet.",
             Act.STOP_ALL,
         )
-    return Remedy(
+    return Fix(
         remedy, careful, ServiceEdit(target_of(installed), installed.log.unit, is_guess=is_guess)
     )

@@ -10,9 +10,9 @@ from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.start_faults import entries_of
 from etcdpilot.diagnosing.views.member import MemberComparison
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
-from etcdpilot.model.facts import Ailment, AilmentKind
+from etcdpilot.model.facts import Ailment, AilmentKind, FindingFacts, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import clean, listed
 
@@ -66,29 +66,29 @@ def loopback_finding(
         what = f"Its `{ADVERTISED}` is {member.value(ADVERTISED)}: {effect}"
         why = "The member list is right, but a member that rejoins replies to this URL at first."
         remedy = removals_first(member, outside) or restart_of(member, {ADVERTISED: url})
-    finding = Finding("CLU-028", severity, name, clean(what), why, remedy)
+    finding = Finding("CLU-028", severity, name, clean(what), why, remedy.advice)
     # A person makes the edits: the member works, and its restart may pause all writes.
-    return replace(finding, facts=replace(finding.facts, edits=()))
+    return replace(finding, facts=FindingFacts(remedy.facts.ailment))
 
 
-def way_to_real_address(member: MemberComparison, outside: Sequence[MemberComparison]) -> Remedy:
+def way_to_real_address(member: MemberComparison, outside: Sequence[MemberComparison]) -> Fix:
     """Keep the loopback listener, which its neighbours call until the member list has changed."""
     name, url = member.installed.name, member.peer_url
     if url.is_loopback:
-        return Remedy(
+        return Fix(
             "Let it listen for peers on an address that the other hosts reach. Then register that:",
             Command("member update {} HOST", name),
         )
     outdated = Ailment(AilmentKind.OLD_PEER_URL, name, str(url))
     listens = any(may_lead_to(url, each) for each in member.urls("listen-peer-urls"))
     if listens and url.scheme == "http":
-        return outdated.steps("Correct the member list")
+        return outdated.fix_in_steps("Correct the member list")
     changes, listener = {ADVERTISED: str(url)}, member.listener_for(url)
     if not listens:
         kept = [member.value("listen-peer-urls")] if listener == url else []
         changes["listen-peer-urls"] = ",".join((*kept, str(listener)))
     caution = f"Go on only if its peer certificate has {url.host}, or the quorum is at risk."
-    return removals_first(member, outside) or Remedy(
+    return removals_first(member, outside) or Fix(
         caution if url.scheme == "https" else "",
         restart_of(member, changes),
         "Then correct the member list:",
@@ -96,12 +96,12 @@ def way_to_real_address(member: MemberComparison, outside: Sequence[MemberCompar
     )
 
 
-def removals_first(member: MemberComparison, outside: Sequence[MemberComparison]) -> Remedy:
+def removals_first(member: MemberComparison, outside: Sequence[MemberComparison]) -> Fix:
     """Return nothing if the quorum can spare the member for a restart, or no removal helps."""
     entries = [each.entry for each in outside if each.entry and must_join(each)]
     if not entries or quorum_of(member.evidence).tolerance > 0:
-        return Remedy()
-    return Remedy(
+        return Fix()
+    return Fix(
         "It needs a restart, and the quorum cannot spare it. First remove what must rejoin anyway:",
         *(Command("member remove {}", each.name) for each in entries),
         "Then see the next step:",
@@ -109,5 +109,5 @@ def removals_first(member: MemberComparison, outside: Sequence[MemberComparison]
     )
 
 
-def restart_of(member: MemberComparison, changes: dict[str, str]) -> Remedy:
+def restart_of(member: MemberComparison, changes: dict[str, str]) -> Fix:
     return restart_with(member.with_own_entry(changes), member.evidence, member.installed.name)

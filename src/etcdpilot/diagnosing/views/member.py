@@ -11,8 +11,7 @@ from dataclasses import field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.diagnosing.options import is_on
+from etcdpilot.diagnosing.cluster_state import is_on, standing
 from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember, entries_of, running_name
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_address
@@ -22,6 +21,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
@@ -52,7 +52,7 @@ class Mistake:
     is_cause: bool = True
     is_guess: bool = False
     linted: LintFinding | None = None
-    todo: Advice = ""  # if no edit is known
+    todo: Advice | Fix = ""  # if no edit is known
     edits: tuple[MemberEdit, ...] = ()  # of whole files
 
 

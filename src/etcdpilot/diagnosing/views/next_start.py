@@ -11,6 +11,7 @@ from etcdpilot.diagnosing.views.whole_files import without_options
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import NEXT_START_FAILS, NEXT_START_LOSES_DATA
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.managers import Kubeadm
@@ -19,7 +20,7 @@ from etcdpilot.model.state.installed import InstalledMember, NextStart
 SAVE = Remedy("Leave it running, and first save what it serves:", Command("backup save etcd.db"))
 
 
-def restart_error(rule: str, member: str, what: str, why: str, remedy: Remedy) -> Finding:
+def restart_error(rule: str, member: str, what: str, why: str, remedy: Remedy | Fix) -> Finding:
     finding = Finding.error(rule, member, clean(what), clean(why), remedy)
     return replace(finding, denies=HealthQuestion.RESTART)
 
@@ -116,7 +117,7 @@ def other_wal_directory(member: InstalledMember, start: NextStart) -> Iterator[F
         is_default = start.other_wal == posixpath.join(member.data, "member/wal")
         right = None if is_default else start.other_wal
         change = change_options(member, {"wal-dir": right}, is_guess=True)
-        remedy = Remedy("Unless you are just moving its WAL:", change, reloading(member))
+        remedy = Fix("Unless you are just moving its WAL:", change, reloading(member))
         yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
 
 
@@ -141,7 +142,7 @@ def other_data_directory(member: InstalledMember, in_use: str) -> Iterator[Findi
     what = f"It has its data in {in_use}, but by its files, `data-dir` is {member.data}."
     why = "At its next start, also after a crash, it would be without the data that it serves."
     change = change_options(member, {"data-dir": in_use}, is_guess=True)
-    remedy = Remedy("Unless you are just moving its data:", change, reloading(member))
+    remedy = Fix("Unless you are just moving its data:", change, reloading(member))
     yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
 
 
@@ -186,7 +187,7 @@ def other_path_in_container(member: InstalledMember) -> Iterator[Finding]:
         what = f"It has its data in {in_use}, but by its files, `data-dir` is {path}."
         why = "Its unit creates a new container at each start, which would be without that data."
         change = change_options(member, {"data-dir": in_use}, is_guess=True)
-        remedy = Remedy("Unless you are just moving its data:", change, reloading(member))
+        remedy = Fix("Unless you are just moving its data:", change, reloading(member))
         yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
 
 
@@ -211,7 +212,7 @@ def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:
     edited = replace(manifest, text=with_host_mount(manifest.text, source, in_use))
     task = f"Then mount {source} of the host at {in_use}. The kubelet restarts etcd with the data from there, "
     task += "and what was written meanwhile is only in etcd.db."
-    remedy = Remedy(
+    remedy = Fix(
         SAVE,
         instruct(task, Act.RESTART),
         *file_edits(member, [edited], is_guess=True),
@@ -221,7 +222,7 @@ def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:
         ),
         None
         if folders
-        else Remedy("If it then lacks the keys:", Command("repair --rebuild --backup etcd.db")),
+        else Fix("If it then lacks the keys:", Command("repair --rebuild --backup etcd.db")),
     )
     finding = restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
     yield replace(finding, severity=Severity.CRITICAL)

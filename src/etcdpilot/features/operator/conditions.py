@@ -15,7 +15,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.facts import Ailment
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import PURPOSES
+from etcdpilot.model.next_step import repairs_in
 from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -82,11 +82,6 @@ class StatusProblem:
         document: Document = {key: for_reader(text, name) for key, text in texts.items() if text}
         identity = {"key": self.key or self.reason, "reason": self.reason}
         return document | identity | {"kind": "outage" if self.is_outage else "other"}
-
-
-def repairs_in(advice: Advice) -> set[str]:
-    """Return the verbs of its commands that change members."""
-    return {each.verb for each in Remedy(advice).commands} & {*PURPOSES, "repair"}
 
 
 def message_of(problem: Document) -> str:

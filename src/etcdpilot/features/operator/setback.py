@@ -9,10 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from etcdpilot.features.operator.conditions import StatusProblem, repairs_in, timestamp
+from etcdpilot.features.operator.conditions import StatusProblem, timestamp
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.next_step import repairs_in
 from etcdpilot.model.spec.resources import ResourceName
 
 FIRST_WAIT, LONGEST_WAIT = timedelta(seconds=30), timedelta(hours=1)

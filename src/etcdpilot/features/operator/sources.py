@@ -11,8 +11,9 @@ from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
 from etcdpilot.features.operator.requests import KEPT_CLAIM, RESTORE, OperatorRequest
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.rewording import with_other_words
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -42,16 +43,7 @@ async def newest_restore(cluster: SelectedCluster) -> tuple[str, ...]:
 
 async def with_newest_data(advice: Remedy, cluster: SelectedCluster) -> Remedy:
     """Replace `restore latest` in advice that was given without a look at the store."""
-    if not any(each.words[:2] == LATEST for each in advice.commands):
-        return advice
-    newest = await newest_restore(cluster)
-
-    def corrected(command: Command) -> Command:
-        if command.words[:2] != LATEST:
-            return command
-        return replace(command, words=(*newest, *command.words[2:]))
-
-    return advice.replacing(corrected)
+    return await with_other_words(advice, LATEST, lambda: newest_restore(cluster))
 
 
 @asynccontextmanager

@@ -9,7 +9,6 @@ from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.features.operator.conditions import (
     FOLLOW_NEXT_STEP,
     StatusProblem,
-    repairs_in,
     timestamp,
 )
 from etcdpilot.features.operator.kubectl_advice import OWN_WORK
@@ -17,7 +16,7 @@ from etcdpilot.features.operator.requests import ACCEPT_LOSS, OPTIONS, RESTORE
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
 from etcdpilot.model.findings import HealthQuestion
-from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair
+from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair, repairs_in
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.maintenance import OpenProblem, Task
 from etcdpilot.model.reports.status import Status

@@ -5,11 +5,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import REFUSAL_PREFIX
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.facts import Ailment, FindingFacts
+from etcdpilot.model.facts import Ailment
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import Files
@@ -83,13 +83,8 @@ class Refusal:
     members: tuple[str, ...] = ()
     facts: dict[str, Any] = field(default_factory=dict, compare=False)
     recovery: Command | None = field(default=None, compare=False)  # see `Refused`
-    # By default, the one from which `remedy` was rendered.
-    ailment: Ailment | None = field(default=None, compare=False)
-
-    def __post_init__(self) -> None:
-        """Take the ailment from the remedy, unless one was given."""
-        if self.ailment is None:
-            object.__setattr__(self, "ailment", FindingFacts.behind(self.remedy).ailment)
+    ailment: Ailment | None = field(default=None, compare=False)  # if that is the reason
+    discards: str = field(default="", compare=False)  # the member that must leave or be replaced
 
     @property
     def invariant(self) -> str:
@@ -146,6 +141,11 @@ class Plan:
     continues: bool = False  # the rest can be planned only after these steps
     loss: "LossReport | None" = field(default=None, compare=False)  # neither saved nor digested
     retention: RetentionCut | None = None  # it needs consent, also without steps
+
+    @property
+    def advises_steps_by_hand(self) -> bool:
+        """Tell whether a warning or a refusal has manual steps, whose safety must be judged."""
+        return bool(Remedy(*self.warnings, *(each.remedy for each in self.refusals)).actions)
 
     @property
     def changes_nothing(self) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.facts import DRIFT
+from etcdpilot.model.facts import DRIFT, Ailment
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import ROOT, AuthObservation, AuthSpec
 
@@ -19,6 +19,7 @@ class AuthDifferences:
     sentences: tuple[str, ...]
     remedy: Remedy
     by_hand: bool = False
+    ailment: Ailment | None = None
 
 
 def auth_differences(
@@ -47,7 +48,7 @@ def auth_differences(
         f"The password of {quoted(name)} is not the one in its file." for name in other_passwords
     ]
     remedy = DRIFT.steps("To make authentication match the cluster file")
-    return AuthDifferences(tuple(sentences), remedy) if sentences else None
+    return AuthDifferences(tuple(sentences), remedy, ailment=DRIFT) if sentences else None
 
 
 def compared(kind: str, wanted: Mapping[str, object], found: Mapping[str, object]) -> Iterator[str]:

@@ -21,7 +21,7 @@ from etcdpilot.model.facts import (
     DRIFT,
     EXPIRED_CA,
     LOCKED_OUT,
-    Prescription,
+    Fix,
 )
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
@@ -145,6 +145,7 @@ def collect_last_seen(place: str, inputs: CertificateInput) -> Iterator[Collecte
 
 def once_reachable(place: str, inputs: CertificateInput) -> Remedy:
     renewal = issue_again(inputs.issuer, "Then renew the certificate")
+    renewal = Fix(renewal).by_hand  # `repair` cannot reach it either
     return Remedy(
         f"First make the {inputs.wanted.abilities.machine} of {place} reachable.", renewal
     )
@@ -177,9 +178,9 @@ async def collect_unlisted_consumers(
     found = await asyncio.gather(*(beside(wanted.member(name), reached[name]) for name in reached))
     places = dict(zip(reached, found, strict=True))
     places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))
-    remedy: Advice = ""
+    remedy: Advice | Fix = ""
     if wanted.issues_certificates:
-        remedy = DRIFT.advice("List its client under `consumers` in the cluster file, and renew it")
+        remedy = DRIFT.fix("List its client under `consumers` in the cluster file, and renew it")
     collected: list[Collected] = []
     for place, files in places.items():
         ours = [file for file in files if not is_of_another_cluster(file, trusted)]
@@ -213,7 +214,7 @@ async def with_working_remedies(
             return finding
         real = instead[mild]
         wording = Remedy(finding.remedy).replacing(lambda _: real.command)
-        return finding.instead(Prescription(real, wording))
+        return finding.with_fix(Fix(wording, ailment=real))
 
     return [replace(row, findings=tuple(map(working, row.findings))) for row in rows]
 

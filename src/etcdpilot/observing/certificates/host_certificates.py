@@ -9,7 +9,7 @@ from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.facts import DRIFT, LOCKED_OUT, ORIGINAL_FILES
+from etcdpilot.model.facts import DRIFT, LOCKED_OUT, ORIGINAL_FILES, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec import kubeadm
@@ -120,7 +120,7 @@ def for_etcdpilot(finding: Finding) -> Finding:
 
 def replacing_originals(
     member: MemberSpec, files: tuple[UsedCertificate, ...], inputs: CertificateInput
-) -> Advice:
+) -> Advice | Fix:
     """A member that restarts alone could not connect to peers whose certificates have expired."""
     if member.is_static_pod:
         servers = (file.path for file in files if file.purpose is Purpose.SERVER)
@@ -129,10 +129,10 @@ def replacing_originals(
             return kubeadm.renewal(introduction, directory)
         return issue_again(IssuedBy.OTHER)
     if not inputs.wanted.tls.issuer.issues_here:
-        return DRIFT.advice("Install the certificates of the cluster file")
+        return DRIFT.fix("Install the certificates of the cluster file")
     if any(file.purpose and file.has_expired(inputs.now) for file in files):
-        return LOCKED_OUT.advice("Restart the members with new certificates")
-    return ORIGINAL_FILES.advice(
+        return LOCKED_OUT.fix("Restart the members with new certificates")
+    return ORIGINAL_FILES.fix(
         "The member still uses the certificates with which it was adopted. A rolling restart replaces them"
     )
 
@@ -213,7 +213,7 @@ def key_path(member: MemberSpec, path: str, given_role: str, wanted: ClusterSpec
 
 def missing(place: str, path: str, damaged: bool) -> Finding:
     what = "is not a certificate" if damaged else "is missing"
-    return Finding.error("TLS-009", f"{place} {path}", what, "", DRIFT.advice("Write it"))
+    return Finding.error("TLS-009", f"{place} {path}", what, "", DRIFT.fix("Write it"))
 
 
 def collect_bundle(
@@ -247,7 +247,7 @@ def collect_bundle(
                 f"{place} {path}",
                 f"does not contain {kept.name}",
                 "After its next restart, the member rejects certificates of this CA.",
-                DRIFT.advice("Write it"),
+                DRIFT.fix("Write it"),
             )
             yield CollectedCertificate(place, path, kept.name, used_by, None, findings=(finding,))
 
@@ -258,7 +258,7 @@ def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding
         f"{place} {path}",
         f"contains a CA that does not belong to this cluster: {facts.common_name}",
         "The member accepts every certificate that this CA signs.",
-        DRIFT.advice("Remove this CA from the file"),
+        DRIFT.fix("Remove this CA from the file"),
     )
 
 

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import ISSUED, SOON, notice_period
 from etcdpilot.model.state.recorded_state import AuthorityKept, ClientCopy, IssuedClient
@@ -84,7 +85,7 @@ def urgency(copy: ClientCopy, now: datetime) -> Severity:
 def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Finding]:
     client, copy = seen.record, seen.record.newest
     where, signer = f"client {client.name}", signer_of(copy, inputs)
-    remedy: Advice = Remedy(issuing_again(seen, inputs), *retiring(client))
+    remedy: Advice | Fix = Remedy(issuing_again(seen, inputs), *retiring(client))
     if signer is None:
         what = "was signed by a CA that members no longer trust"
         yield Finding.warning("TLS-010", where, what, "Members reject it.", remedy)
@@ -104,9 +105,8 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
     severity = urgency(copy, inputs.now)
     if severity is not Severity.INFO and copy.not_after - inputs.now < SOON:
         why = "" if seen.facts else f"It is not renewed automatically. {absence(client)}"
-        yield Finding(
-            CERTIFICATE_EXPIRY, severity, where, end_text(copy.not_after, inputs.now), why, remedy
-        )
+        what = end_text(copy.not_after, inputs.now)
+        yield Finding(CERTIFICATE_EXPIRY, severity, where, what, why).with_fix(remedy)
 
 
 def undelivered(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) -> Finding:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate
@@ -24,7 +25,7 @@ def collect_used(
     issuer: IssuedBy = IssuedBy.OTHER,
     rules: tuple[str, ...] = (CERTIFICATE_EXPIRY,),
     shown: Sequence[CertificateFacts] = (),
-    remedy: Advice = "",
+    remedy: Advice | Fix = "",
 ) -> Iterator[Collected]:
     """Collect each leaf, and each CA above them or above those that members have `shown`.
 

@@ -7,6 +7,7 @@ from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import (
     CertificateReport,
@@ -25,7 +26,7 @@ class CollectedCertificate(CertificateRow):
     rules: tuple[str, ...] | None = None  # None: all apply
     is_vital: bool = True  # members or etcdpilot cannot connect without it
     amend: Callable[[Finding], Finding] | None = None  # says what a finding means in this place
-    remedy: Advice = ""  # in place of those of the rules
+    remedy: Advice | Fix = ""  # in place of those of the rules
 
 
 Collected = CollectedCertificate | UnseenCertificate
@@ -74,5 +75,5 @@ def adapt_findings(
         if certificate.amend:
             finding = certificate.amend(finding)
         if certificate.remedy:
-            finding = finding.instead(certificate.remedy)
+            finding = finding.with_fix(certificate.remedy)
         yield replace(finding, stops=finding.stops and certificate.is_vital)

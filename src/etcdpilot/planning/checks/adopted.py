@@ -9,7 +9,7 @@ from itertools import product
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.releases import fits_data
-from etcdpilot.model.facts import LOCKED_OUT
+from etcdpilot.model.facts import LOCKED_OUT, Ailment
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -180,6 +180,7 @@ def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Ite
                 "Connected members stay connected, but a member that restarts or joins could not connect to them.",
                 renewing_originals(inputs, expired),
                 "I12",
+                ailment=ailment_of_originals(inputs, expired),
             )
             return
 
@@ -204,17 +205,24 @@ def futile_start_refusal(
         "The other members would refuse their connections.",
         renewing_originals(inputs, names),
         "I12",
+        ailment=ailment_of_originals(inputs, names),
     )
 
 
-def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
-    """Advise how to renew the expired original certificates of these adopted members.
+def ailment_of_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Ailment | None:
+    """Return the ailment of adopted members whose original certificates have expired.
 
-    If one is a static pod, kubeadm must do it. Otherwise they restart together with new ones.
+    If one is a static pod, there is none, because kubeadm must renew them.
     """
-    if any(inputs.wanted.member(name).is_static_pod for name in names):
-        return Remedy("Let kubeadm renew their certificates. To see how:", Command("pki status"))
-    return LOCKED_OUT.steps("Restart them together with new certificates")
+    has_static_pod = any(inputs.wanted.member(name).is_static_pod for name in names)
+    return None if has_static_pod else LOCKED_OUT
+
+
+def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
+    """Advise how to renew the expired original certificates of these adopted members."""
+    if ailment := ailment_of_originals(inputs, names):
+        return ailment.steps("Restart them together with new certificates")
+    return Remedy("Let kubeadm renew their certificates. To see how:", Command("pki status"))
 
 
 def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:

@@ -245,12 +245,15 @@ def lost_refusal(
         Command("member replace {}", member.name),
     )
     recover = LOST_QUORUM.steps("Too few members have their data. Recover")
+    has_quorum = observed.membership.quorum.holds
     return Refusal(
         f"The data of {member.name} in {platform_of(wanted).data_place(member)} is {what}.",
         "If it started without its data, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
-        remedy if observed.membership.quorum.holds else recover,
+        remedy if has_quorum else recover,
         "I7",
         members=(member.name,),
+        ailment=None if has_quorum else LOST_QUORUM,
+        discards=member.name if has_quorum else "",
     )
 
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Literal
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
@@ -191,7 +191,7 @@ def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
 
     A plan whose warnings and refusals advise no manual step is returned as it is.
     """
-    if not Remedy(*plan.warnings, *(each.remedy for each in plan.refusals)).actions:
+    if not plan.advises_steps_by_hand:
         return plan
     from etcdpilot.planning.checks.printed_steps import with_judged_advice  # few plans need it
 

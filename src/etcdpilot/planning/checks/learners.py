@@ -71,6 +71,7 @@ def promotion_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator
                 NEVER_VOTES,
                 Remedy("Let it rejoin:", Command("member replace {}", name)),
                 "I5",
+                discards=name,
             )
 
 

@@ -32,6 +32,7 @@ def new_address_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "The member list in their data has the old peer URLs, and only a quorum can change it.",
             LOST_QUORUM.steps("Rebuild the cluster from their data"),
             "I2",
+            ailment=LOST_QUORUM,
         )
 
 

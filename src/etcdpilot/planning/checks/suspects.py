@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.model.code_names import CHANGE_FAILED_BEFORE
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, TAKE_BACK
 from etcdpilot.model.steps.steps import Step, changes_running_member
@@ -18,7 +19,7 @@ def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
         return
     if rollout.is_suspect(inputs.wanted) and any(map(changes_running_member, steps)):
         what = "This change has failed before, so it is not applied to a working member."
-        yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, CHANGE_FAILED_BEFORE)
+        yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, CHANGE_FAILED_BEFORE, ailment=DRIFT)
 
 
 def suspect_restore_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

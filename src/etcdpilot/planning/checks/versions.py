@@ -219,6 +219,7 @@ def joining_refusals(
             "etcd does not let a new member join during a downgrade.",
             remove if member.retire else finish,
             "I4",
+            discards=member.name if member.retire else "",
         )
 
 

@@ -121,6 +121,7 @@ def expired_authority_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "Certificates that it signs are rejected.",
             LOCKED_OUT.steps("Renew it, and restart the members"),
             "I12",
+            ailment=LOCKED_OUT,
         )
 
 

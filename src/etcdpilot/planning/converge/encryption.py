@@ -198,6 +198,7 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "A member that joins must reach all others at once, but during the change some use http and some https.",
             remedy,
             "I4",
+            discards=joining[0] if len(names) > 1 else "",
         )
     if places := data_elsewhere(inputs.wanted, inputs.observed):
         yield Refusal(
@@ -223,6 +224,7 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Command("member remove {}", away[0]),
             ),
             "I4",
+            discards=away[0],
         )
 
 

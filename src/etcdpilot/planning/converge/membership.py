@@ -213,6 +213,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "I7",
                 members=(member.name,),
                 facts={"on_another_host": [member.name]},
+                discards=member.name,
             )
 
 

@@ -99,7 +99,7 @@ def advice_against_loss(
     if collector.stored.unexamined:
         unread = (f"  {name}: {why}" for name, why in collector.stored.unexamined.items())
         remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
-        remedy = Remedy(remedy, *collector.stored.remedies)
+        remedy = Remedy(remedy, *dict.fromkeys(collector.stored.remedies))
     return remedy
 
 

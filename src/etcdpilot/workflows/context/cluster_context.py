@@ -224,8 +224,8 @@ async def open_external(
     Its name and its state directory `root` come from a cluster file. Without one, both are named
     after its ID.
     """
+    from etcdpilot.model.rewording import for_external_cluster
     from etcdpilot.model.spec.external import external_cluster
-    from etcdpilot.planning.commands.external import for_external_cluster
     from etcdpilot.workflows.context.external import open_members
 
     async with open_members(config) as (found, connection):

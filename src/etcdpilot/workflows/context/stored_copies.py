@@ -27,6 +27,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.starts import ListedFile
+from etcdpilot.model.rewording import only_prose
 from etcdpilot.observing.starts.data_files import SnapshotHead, head_at, head_in
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.records import FORMER, RECORDING
@@ -84,8 +85,7 @@ class StoredCopies:
             yield
         except EtcdpilotError as error:
             self.unexamined[what] = error.summary
-            if not (error.advice.commands or error.advice in self.remedies):
-                self.remedies.append(error.advice)
+            self.remedies.append(Remedy(only_prose(error.advice)))
         except (OSError, Corrupt, ValueError) as error:
             self.unexamined[what] = f"{str(error) or 'It does not answer'}."
 

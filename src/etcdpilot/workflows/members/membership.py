@@ -13,7 +13,6 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.next_step import DISCARDING, first_repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -54,8 +53,7 @@ def add(
         is_leaving = name in planned.start.names
         finish = Command("member remove {}", name) if is_leaving else Command("apply")
         for refusal in planned.refusals[:1] if listed and name not in listed else ():
-            advised = first_repair(refusal.remedy)
-            if advised and advised.verb in DISCARDING and name in advised.arguments:
+            if refusal.discards == name:
                 error = refusal.error  # it leaves the file as it is, without this member
                 error.advice = Remedy("Finish the other change first:", finish)
                 raise error

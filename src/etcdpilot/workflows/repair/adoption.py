@@ -23,6 +23,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.rewording import only_prose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.adoptable import address_of, hosts_of
 from etcdpilot.model.state.installed import InstalledMember
@@ -34,7 +35,6 @@ from etcdpilot.state.records import FORMER, LEFT
 from etcdpilot.workflows.backup.restore_plans import known_cluster_ids
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.machines import document_of
-from etcdpilot.workflows.repair.advice_in_run import only_prose
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import faults_in
 

@@ -1,4 +1,4 @@
-"""Adds the next step to a diagnosis, a status or an error, in place of advice against it."""
+"""Finds the next step for a diagnosis, a status or an error. The rule table chooses it."""
 
 from __future__ import annotations
 
@@ -12,20 +12,14 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, SpecError
 from etcdpilot.model.next_step import (
     REPAIR,
-    RESTORES,
     ManualTask,
     NextStep,
-    Question,
     Repair,
-    agrees,
-    cautions_in,
-    first_repair,
-    is_by_hand,
 )
+from etcdpilot.model.step_wording import in_words_of_cause, worded_for
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
-    from etcdpilot.model.findings import Finding
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -38,7 +32,7 @@ GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 async def with_next_step(
     cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> Diagnosis:
-    """Add to a bad diagnosis what `repair` would do next, and align the findings' advice with it.
+    """Add to a bad diagnosis what `repair` would do next, and word its findings for that step.
 
     Any other diagnosis is returned unchanged. While our own change has members stopped, the next
     step is to wait.
@@ -49,10 +43,7 @@ async def with_next_step(
         return waiting
     step = await advised_step(cluster, context, diagnosis)
     assert step is not None
-    findings = (
-        in_line_with(step, finding, diagnosis.findings[0]) for finding in diagnosis.findings
-    )
-    return replace(diagnosis, findings=tuple(findings), next_step=step)
+    return replace(diagnosis, findings=worded_for(step, diagnosis.findings), next_step=step)
 
 
 async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diagnosis:
@@ -101,7 +92,7 @@ async def advised_step(
     """Return what `repair` would do next, worded as advice, or None unless the diagnosis is bad.
 
     If `repair` would do nothing, the first finding gives the step: `apply` or the refusal of its
-    plan if the finding advises `apply` or `repair`, and otherwise a task with its remedy.
+    plan if one of them would cure its ailment, and otherwise a task with its remedy.
     """
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
@@ -118,8 +109,8 @@ async def advised_step(
             if step := await own_next_step(platform):
                 with without_waiting_again(diagnosis.evidence.members):
                     return in_words_of_cause(await platform.as_advice(step))
-    desired = diagnosis.evidence.desired
-    if desired and first_repair(cause.remedy) in (Command("apply"), REPAIR):
+    desired, ailment = diagnosis.evidence.desired, cause.facts.ailment
+    if desired and ailment and ailment.command in (Command("apply"), REPAIR):
         if desired.plan.refusals:
             return task_for(cause, desired.plan.refusals[0].error)
         apply = Command("apply").option("--allow-removal", *voters_given_up(desired.plan))
@@ -138,45 +129,6 @@ def has_mistake(cluster: SelectedCluster) -> bool:
     return False
 
 
-def in_words_of_cause(step: NextStep) -> NextStep:
-    """Return the step with the remedy of its cause, which has more details, if both agree.
-
-    They must have the same first repairing command, and no edits. If the cause advises `repair`,
-    only its cautions are added. Tasks and steps without a repairing command stay as they are.
-    """
-    remedy = Remedy(step.cause.remedy)
-    if isinstance(step, ManualTask) or not first_repair(step.remedy):
-        return step
-    if cautions := cautions_in(remedy):
-        answers = step.offered if isinstance(step, Question) else (step,)
-        remedy = Remedy(*(answer.remedy for answer in answers), cautions)
-    elif not agrees(remedy, step) or remedy.edits:
-        return step
-    if isinstance(step, Question):
-        return replace(step, wording=step.wording or remedy)
-    return replace(step, remedy=remedy)
-
-
-def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
-    """Return the finding with advice that does not contradict the next step.
-
-    Only an error that advises another repairing command is changed. The step's cause and `first`,
-    the worst finding, get the step's remedy. Of the others, a restore or recovery gives way to a
-    pointer to `first`, and any other command but `repair` is put off until after the step.
-    """
-    own = first_repair(finding.remedy)
-    if own is None or not finding.severity.is_bad or agrees(finding.remedy, step):
-        return finding
-    if finding in (first, step.cause):
-        return replace(finding, remedy=step.remedy)
-    if own == REPAIR:
-        return finding
-    if own.verb in RESTORES:
-        return replace(finding, remedy=f"First follow the finding {first.rule} of {first.where}.")
-    later = Remedy("Only if this remains after the next step:", finding.remedy)
-    return replace(finding, remedy=later)
-
-
 async def advised_status(
     cluster: SelectedCluster, context: ClusterContext, meanwhile: Meanwhile = lambda status: None
 ) -> Status:
@@ -192,48 +144,13 @@ async def advised_status(
     return status
 
 
-async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Command) -> None:
-    """Add the cluster's next step to the error of the command `failed`, changing it in place.
-
-    The error stays as it is if it is a question, if the cluster needs no step, or if that step
-    would only repeat the command. Raises what a diagnosis raises.
-    """
-    if "topic" in error.facts:
-        return  # it is a question, and names its answers
-    step = await step_after(error, cluster)
-    if step is None:
-        return
-    if not agrees(error.advice, step):
-        has_news = step.remedy.edits or isinstance(error, HostFailed)
-        if repeats(first_repair(step.remedy), failed) and not has_news:
-            return  # the command has found out more than its trial
-        kept = None if first_repair(error.advice) else error.advice
-        cause = f"{step.cause.where}: {step.cause.what}" if isinstance(step, Repair) else None
-        lead = "By hand: " if is_by_hand(step) else "Next step: "
-        error.advice = Remedy(kept, cause, lead + step.remedy)
-    error.next_step = step
-
-
-def repeats(suggested: Command | None, failed: Command) -> bool:
-    """Tell whether the suggested command would only repeat the command that has just failed.
-
-    That is so if their first three words are equal, if both are `recover nospace`, or if a recovery
-    is suggested after a recovery or a restore.
-    """
-    if suggested is None:
-        return False
-    is_recovery_again = suggested.verb != "restore" and {suggested.verb, failed.verb} <= set(
-        RESTORES
-    )
-    is_recovery_again |= suggested.verb == failed.verb == "recover nospace"
-    return is_recovery_again or suggested.words[:3] == failed.words[:3]
-
-
-async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextStep | None:
+async def step_after(
+    error: EtcdpilotError, cluster: SelectedCluster, *, needs_start: bool
+) -> NextStep | None:
     """Diagnose the cluster after a command has failed, and return its next step.
 
     Return None if it is healthy, or has never formed. But one that `up` cannot create gets a step
-    if the error advises `up`. A short status comes first, so that a healthy cluster costs no
+    if the command `needs_start`. A short status comes first, so that a healthy cluster costs no
     diagnosis.
     """
     from etcdpilot.model.etcd.comparison import Effort
@@ -251,8 +168,7 @@ async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextSte
 
         context.hosts.given_up = error.failed_logins
         diagnosis = await diagnose_cluster(context, effort=Effort.NONE)
-        needs_cluster = first_repair(error.advice) == Command("up")
-        needs_cluster &= not wanted.abilities.is_created_by_up
+        needs_cluster = needs_start and not wanted.abilities.is_created_by_up
         if diagnosis.inputs is None or not (diagnosis.inputs.has_formed or needs_cluster):
             return None
         return await advised_step(replace(cluster, wanted=wanted), context, diagnosis)

@@ -26,6 +26,7 @@ from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.rewording import in_place_of_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.pods.pod_groups import workload_of
@@ -33,7 +34,6 @@ from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
-from etcdpilot.workflows.repair.advice_in_run import leads_back
 from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
@@ -285,10 +285,11 @@ class ChartMembers(VolumeMembers):
             for name, data in reports.items()
             if name not in self.unusable and data.has_wal and not data.damage
         )
-        if fault.where in reports and leads_back(fault.remedy):
+        if fault.where in reports:
             pod = self.rebuild.members[fault.where].place.host
             log = evidence.pods.kubectl.command.plus("logs {} --tail 50", pod)
-            fault = replace(fault, remedy=Remedy("Unless it is still starting, see its log:", log))
+            look = Remedy("Unless it is still starting, see its log:", log)
+            fault = fault.reworded(in_place_of_repair(fault.remedy, look))
         if not sound:
             return ManualTask(fault, Remedy(*self.hindrances(), super().task(fault).remedy, back))
         anyway = Remedy("To let it rejoin anyway:", Command("member replace {}", sound[0]))

@@ -33,7 +33,7 @@ from etcdpilot.model.edits import (
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.facts import Ailment, AilmentKind
+from etcdpilot.model.facts import Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import REPAIR, ManualTask, Means, NextStep, Repair
@@ -270,7 +270,7 @@ class ForeignMembers:
             )
             edits = service_edits(member.failed) if member.failed else []
             if self.picture.has_quorum and self.can_make(edits):
-                yield from (finding.instead(Remedy(*edits)) for finding in crashes)
+                yield from (finding.with_fix(Fix(*edits)) for finding in crashes)
 
     def rejoin_or_removal(
         self, cause: Finding, cure: Cure, matched: MatchedMember, picture: Picture

@@ -49,14 +49,14 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.state.store_patience import store_patience
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.doctor.root_password import password_refusal
-from etcdpilot.workflows.repair.advice_in_run import (
+from etcdpilot.model.rewording import (
     advises_with_cluster,
     after_lost_lock,
     while_repairing,
 )
+from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.repair.causes import show_causes, show_doubts
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of

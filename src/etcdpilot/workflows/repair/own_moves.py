@@ -37,6 +37,7 @@ from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture,
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.rewording import unless_circular
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
@@ -50,7 +51,6 @@ from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
-from etcdpilot.workflows.repair.advice_in_run import unless_circular
 from etcdpilot.workflows.repair.space import ways_to_free_space
 from etcdpilot.workflows.repair.symptoms import FULL, cause_of, denials_in, faults_in
 

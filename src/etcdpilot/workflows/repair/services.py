@@ -292,12 +292,10 @@ class ServiceMembers(ForeignMembers):
             picture.histories or may_recover(picture, self.symptoms) or fault.rule == NO_LOGIN
         )
         task = super().task(fault)
-        sound = {
-            member.name
-            for member in self.members
-            if member.installed and member.picture.may_have_data
-        }
-        is_enough = picture.has_quorum or picture.has_majority(lambda member: member.name in sound)
+        read = {member.name for member in self.members if member.installed}
+        is_enough = picture.has_quorum or picture.has_majority(
+            lambda member: member.name in read and member.may_have_data
+        )
         if is_enough or has_other_cause or not is_unmanaged:
             return task
         steps = steps_around_data_dir(self.members, evidence)

@@ -6,6 +6,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Placeholder, Remedy
 from etcdpilot.model.edits import EditTarget
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ManualTask, Question, Repair
 from etcdpilot.model.repair_picture import (
@@ -76,7 +77,7 @@ def copy_of(number, fate, cluster_id="c1", **changes):
 
 
 def fault(rule="CLU-004", *advice, where="m2", **changes):
-    return replace(Finding(rule, Severity.ERROR, where, rule, remedy=Remedy(*advice)), **changes)
+    return replace(Finding(rule, Severity.ERROR, where, rule).with_fix(Fix(*advice)), **changes)
 
 
 def diagnosed(evidence, *findings):
