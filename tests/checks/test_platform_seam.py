@@ -29,6 +29,7 @@ CORE = ("planning/", "applying/", "diagnosing/")
 ABOUT_PODS = {
     "applying/chart_migration.py",
     "applying/client_secrets.py",
+    "diagnosing/pod_blocks.py",
     "diagnosing/pod_claims.py",
     "diagnosing/pod_faults.py",
     "diagnosing/pod_readiness.py",
@@ -46,6 +47,7 @@ ENTRY_POINTS = {
     "with_pod_volumes",
     "with_pod_readiness",
     "with_pod_claim",
+    "with_pod_blocks",
 }
 # Tests for pods are counted outside these packages, and outside modules that are named after pods.
 NOT_COUNTED = (*CORE, "platforms/", "drivers/", "kube/", "libs/")

@@ -510,3 +510,12 @@ def test_a_failing_health_check_and_a_changed_compose_file_are_errors(site):
     site.run("sed -i 's/4194304/8GB/; s,:/etcd$,:/other,' docker-compose.yml")
     questions = json.loads(site.pilot("doctor -o json", code=1).stdout)["health"]["questions"]
     assert questions["restart"]["rules"] == ["CLU-081", "DATA-023"]
+
+
+@only_long
+def test_a_container_that_fails_in_its_own_script_is_shown_although_it_is_no_member(site):
+    site.run(f"docker run -d --name etcd --entrypoint etcdctl {IMAGE} bootstrap-it")
+    site.run("docker wait etcd")
+    said = site.pilot("doctor", code=2, over_ssh=True).stderr
+    print(said)
+    assert "container etcd is exited" in said and "bootstrap-it" in said

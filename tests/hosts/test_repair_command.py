@@ -16,7 +16,7 @@ from tests.hosts.adopted_clusters import ETCD as RELEASES
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
-from tests.support.stable_screens import stable
+from tests.support.stable_screens import height_of_doctor, stable
 from tests.support.terminal_session import TerminalSession
 from tests.support.transcripts import compare_with_stored
 
@@ -58,6 +58,7 @@ def test_a_typo_in_a_unit_is_corrected_as_the_guide_prints_it(three_hosts, tmp_p
     assert host.read(unit) == correct
     site.assert_whole(adopted=False)
     usual = {each.address: f"10.0.1.{10 + place}" for place, each in enumerate(site.hosts)}
+    assert height_of_doctor(terminal.text, usual) <= 24
     transcript = stable(terminal.text, usual | {str(site.lab.home): "/home/ops"})
     compare_with_stored("unit-typo", transcript, rewrite=request.config.getoption("--rewrite"))
 

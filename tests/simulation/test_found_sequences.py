@@ -253,7 +253,7 @@ def test_a_learner_that_answers_does_not_hide_the_loss_of_the_only_voter(begin):
     user.type(f"member add etcd-1 {HOSTS[1]}", killed_at="start etcd-1")
     fault(user, "lose", 0)
     assert [each.options["name"] for each in user.world.processes] == ["etcd-1"]
-    assert "No voter answers" in user.type("doctor").text
+    assert "No voter answers" in user.type("doctor --details").text
     assert user.type("repair --yes").error["facts"]["topic"] == "lost-host"
 
 

@@ -25,7 +25,7 @@ def test_a_mistake_in_the_file_leaves_a_way_to_a_diagnosis(begin):
     user = begin()
     with user.site.editing() as document:
         document["backup"]["schedul"] = "daily"
-    assert "Does it serve?" in user.type("doctor").text
+    assert "Does it serve?" in user.type("doctor --details").text
     with user.site.editing() as document:
         document["tsl"] = {}
     for command in ("doctor", "repair"):

@@ -7,6 +7,7 @@ left out. Then lines are wrapped, and tables aligned, as on a terminal of 100 co
 from __future__ import annotations
 
 import hashlib
+import math
 import re
 import textwrap
 from collections.abc import Callable, Mapping
@@ -20,8 +21,18 @@ OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HO
 FINDING = re.compile(
     r"^(?P<severity>WARNING|INFO)  (?P<places>.*)  (?P<code>[A-Z]+-\d+)\n(?: .*\n)*\n", re.M
 )
+FOOTER = "\nFor more, add --details."
+ALSO_FOUND = re.compile(r" Also found: (.*)")
 LOG_EVENTS = re.compile(r"^Also in the logs of the last hour:\n(?:  .*\n)+", re.M)
+# Which warnings a member that runs has logged last is a matter of timing.
+WARNINGS_OF_MEMBER = re.compile(
+    r"\n\nEvidence of .*:\n  (?:Log|First) .*(?:\n(?: {11}|  (?:Latest|Changed) ).*)*"
+)
+EVIDENCE_ROW = re.compile(
+    r"  (?:State|Manager|Probe|First|Latest|Log|Changed|Differs) +| {11}(?! )"
+)
 FIXED = {
+    r"\(\d+ (?:s|min) ago\)": "(2 min ago)",
     r"(?<=done in )[\d.]+ s": "4.2 s",
     r"(?m)(?<=^✓ \[)(.*?)(?:  [\d.]+ s)?$": r"\1",  # only slow steps show their time
     r"(?m)^… .*\n": "",
@@ -48,6 +59,7 @@ TABLE = re.compile(r"^COPY  .*\n(?:.+\n)+", re.M)
 def stable(transcript: str, usual: Mapping[str, str]) -> str:
     """`usual` has the value to print for each folder, port and address of this run."""
     text = "".join(map(without_signs_of_load, re.split(r"(?m)^(?=\$ )", transcript)))
+    text = WARNINGS_OF_MEMBER.sub("", text)
     text = TABLE.sub(lambda table: with_marked_cells(table[0]), text)
     text = replaced(text, usual)
     text = re.sub(r"\d{8}T\d{6}Z", "20260314T023000Z", text)
@@ -65,6 +77,14 @@ def stable(transcript: str, usual: Mapping[str, str]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def height_of_doctor(transcript: str, usual: Mapping[str, str]) -> int:
+    """Count the lines of its first screen of `doctor` in a terminal of 80 columns."""
+    screen = re.search(r"(?ms)^\$ etcdpilot doctor[^\n]*\n(.*?)\n+^[$#] ", transcript)[1]
+    lines = replaced(without_signs_of_load(f"{screen}\n"), usual).splitlines()
+    rows = (row for line in lines for row in wrapped(line, 80).split("\n"))
+    return sum(max(1, math.ceil(len(row) / 80)) for row in rows)
+
+
 def replaced(text: str, replacements: Mapping[str, str]) -> str:
     """Make all replacements in one pass, the longest first."""
     pattern = "|".join(map(re.escape, sorted(replacements, key=len, reverse=True)))
@@ -78,11 +98,18 @@ def raised_revision(place: int) -> str:
 
 def without_signs_of_load(screen: str) -> str:
     """Leave out the warnings that a busy machine causes, also from the count in the first line."""
+    screen = screen.replace(FOOTER, f"\n{FOOTER}")  # so that the last finding ends as all do
     for finding in list(FINDING.finditer(screen)):
         if finding["code"] in OF_A_BUSY_MACHINE:
             places = len(re.split(", | and ", finding["places"]))
             screen = counting_less(screen.replace(finding[0], ""), finding["severity"], places)
+    screen = ALSO_FOUND.sub(without_codes_of_load, screen.replace(f"\n{FOOTER}", FOOTER))
     return LOG_EVENTS.sub("", screen)
+
+
+def without_codes_of_load(also_found: re.Match[str]) -> str:
+    codes = [code for code in also_found[1].split(", ") if code not in OF_A_BUSY_MACHINE]
+    return f" Also found: {', '.join(codes)}" if codes else ""
 
 
 def counting_less(screen: str, severity: str, findings: int) -> str:
@@ -121,12 +148,13 @@ def aligned(rows: list[str]) -> list[str]:
     return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
 
 
-def wrapped(line: str) -> str:
+def wrapped(line: str, width: int = WIDTH) -> str:
     """Wrap prose as etcdpilot does. Commands, diffs and prompts stay whole."""
-    if len(line) <= WIDTH or line.startswith(UNWRAPPED) or "[y/N]" in line:
+    row = EVIDENCE_ROW.match(line)
+    if len(line) <= width or (line.startswith(UNWRAPPED) and not row) or "[y/N]" in line:
         return line
     prose, mark, command = line.partition(": etcdpilot ")
     whole = prose + (mark[:2] + (mark[2:] + command).replace(" ", "\0"))
-    indent = " " * len(HANGING.match(line)[0])
+    indent = " " * len((row or HANGING.match(line))[0])
     options = {"break_long_words": False, "break_on_hyphens": False}
-    return textwrap.fill(whole, WIDTH, subsequent_indent=indent, **options).replace("\0", " ")
+    return textwrap.fill(whole, width, subsequent_indent=indent, **options).replace("\0", " ")

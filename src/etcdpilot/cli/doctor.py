@@ -23,6 +23,11 @@ from etcdpilot.model.errors import SpecError
 @click.command()
 @shared(FILE, OUTPUT)
 @flag("--watch", help="Check every few seconds, and show new and resolved findings.")
+@flag(
+    "--details",
+    help="In an outage, also print the five questions, all findings and what was not checked. "
+    "Add command lines and longer logs.",
+)
 @renamed_option(
     "--out",
     "--report",
@@ -44,7 +49,12 @@ from etcdpilot.model.errors import SpecError
 @shared(ENDPOINTS)
 @without_waiting_for_stores
 def doctor(
-    call: Invocation, watch: bool, report: Path | None, compare_data: bool, deep: bool
+    call: Invocation,
+    watch: bool,
+    details: bool,
+    report: Path | None,
+    compare_data: bool,
+    deep: bool,
 ) -> None:
     """Find out what is wrong with a cluster, why, and what to do. Changes nothing.
 
@@ -61,7 +71,7 @@ def doctor(
         )
     diagnose = find_diagnosis(call, compare_data=compare_data, deep=deep)
     if watch:
-        asyncio.run(texts.watch(diagnose, as_json=call.wants_json))
+        asyncio.run(texts.watch(diagnose, as_json=call.wants_json, details=details))
     diagnosis = asyncio.run(diagnose(None))
     if report is not None:
         from etcdpilot.console.diagnosis_report import write_report
@@ -73,5 +83,5 @@ def doctor(
 
         click.echo(dump(diagnosis_document(diagnosis)))
     else:
-        say(texts.diagnosis_text(diagnosis))
+        say(texts.diagnosis_text(diagnosis, details=details))
     sys.exit(1 if diagnosis.is_bad else 0)

@@ -13,20 +13,28 @@ import click
 from etcdpilot.console.advice import shown
 from etcdpilot.console.status import left_to_do, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
+from etcdpilot.diagnosing.effects import effect_of, is_cause_unknown
 from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import NO_QUORUM
+from etcdpilot.model.code_names import NO_MEMBER_ANSWERS, NO_QUORUM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import REPAIR, USE_REPAIR, next_action
+from etcdpilot.model.next_step import REPAIR, USE_REPAIR, ManualTask, is_repairable, next_action
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back, merged
+from etcdpilot.model.reports.finding_groups import (
+    FindingGroup,
+    folded,
+    held_back,
+    in_general,
+    merged,
+)
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Overall, Reply
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
 
 MOST_EVENTS = 5
+CAUSE_UNKNOWN = "The cause is unknown."
 LOOK_UP = Command("explain MESSAGE", selects=False)
 GAP_OF_MEMBER = re.compile(r"(the [a-z ]+ of )([^ :]+)(: .*)")
 COLOURS = {
@@ -50,19 +58,84 @@ def answers_of(diagnosis: Diagnosis) -> HealthAnswers:
     return health_answers(diagnosis.evidence, diagnosis.findings)
 
 
-def diagnosis_text(diagnosis: Diagnosis) -> str:
-    """Return the screen of `doctor`: the verdict, the findings, and last the next step."""
+def diagnosis_text(diagnosis: Diagnosis, *, details: bool = False) -> str:
+    """Return the screen of `doctor`: the effect, the cause, the evidence, and the next step.
+
+    In an outage, everything else is left to `details`.
+    """
     health = answers_of(diagnosis)
-    reminders = held_back(diagnosis.findings)
-    groups = folded([finding for finding in diagnosis.findings if finding not in reminders])
-    paragraphs = [headline(diagnosis, health.overall), answers_text(health)]
-    paragraphs += [group_text(group, diagnosis) for group in groups]
-    paragraphs.append("\n".join(footnote_lines(diagnosis, reminders)))
+    is_outage = diagnosis.is_bad and health.answers[HealthQuestion.SERVICE].reply is not Reply.YES
+    paragraphs = [headline(diagnosis, health)]
+    if is_outage and not details:
+        paragraphs += outage_paragraphs(diagnosis)
+    else:
+        paragraphs += (answers_text(health), *full_paragraphs(diagnosis, details=details))
     if step := diagnosis.next_step:
         paragraphs += (notes_text(step), next_step_text(step))
     if not diagnosis.is_bad:
         paragraphs.append(shown("If a client still fails, look up its error: " + LOOK_UP))
     return "\n\n".join(filter(None, paragraphs))
+
+
+def full_paragraphs(diagnosis: Diagnosis, *, details: bool) -> list[str]:
+    """Word all findings with their consequences, the evidence, and what was not checked."""
+    reminders = [] if details else held_back(diagnosis.findings)
+    groups = folded([finding for finding in diagnosis.findings if finding not in reminders])
+    paragraphs = [group_text(group, diagnosis) for group in groups]
+    paragraphs += evidence_texts(diagnosis, paragraphs, details=details)
+    return [*paragraphs, "\n".join(footnote_lines(diagnosis, reminders))]
+
+
+def outage_paragraphs(diagnosis: Diagnosis) -> list[str]:
+    """Word the causes and the evidence. Consequences and reminders are only named."""
+    reminders = held_back(diagnosis.findings)
+    findings = [finding for finding in diagnosis.findings if finding not in reminders]
+    groups = causes_first(folded(findings, is_brief=True), diagnosis)
+    paragraphs = [group_text(group, diagnosis) for group in groups]
+    paragraphs += evidence_texts(diagnosis, paragraphs, details=False)
+    said = {each.rule for group in groups for each in (*group.alike, *group.consequences)}
+    others = dict.fromkeys(each.rule for each in diagnosis.findings if each.rule not in said)
+    more = "For more, add --details." + (f" Also found: {', '.join(others)}" if others else "")
+    paragraphs[-1] += f"\n{wrapped('', more)}"
+    return paragraphs
+
+
+def causes_first(groups: Sequence[FindingGroup], diagnosis: Diagnosis) -> list[FindingGroup]:
+    """Put the outage itself after its causes, and drop what the first line has said of it."""
+    step = diagnosis.next_step
+
+    def has_news(effect: Finding) -> bool:
+        """Tell whether a consequence has advice of its own, or the next step refers to it."""
+        is_referred_to = isinstance(step, ManualTask) and step.cause == effect
+        return is_referred_to or (effect.rule == NO_QUORUM and bool(tasks_for([effect], diagnosis)))
+
+    errors, outages, others = [], [], []
+    for group in groups:
+        brief = FindingGroup(in_general(group.alike), list(filter(has_news, group.consequences)))
+        if group.alike[0].rule in (NO_QUORUM, NO_MEMBER_ANSWERS):
+            outages.append(brief)
+        elif group.alike[0].severity.is_bad:
+            errors.append(brief)
+        else:
+            others.append(brief)
+    if errors and is_repairable(step):
+        outages = [each for each in outages if has_news(each.alike[0])]
+    return [*errors, *outages, *others]
+
+
+def evidence_texts(diagnosis: Diagnosis, findings: Sequence[str], *, details: bool) -> list[str]:
+    """Word the blocks of evidence below these findings, and say if no rule knows the cause."""
+    from etcdpilot.console.member_blocks import block_texts
+    from etcdpilot.diagnosing.member_blocks import member_blocks
+
+    evidence, is_unknown = diagnosis.evidence, is_cause_unknown(diagnosis.findings)
+    blocks, above = member_blocks(evidence), " ".join(" ".join(findings).split())
+    texts = list(
+        block_texts(blocks, evidence.now, details=details, above=above, is_explained=not is_unknown)
+    )
+    if is_unknown:
+        texts[:1] = ["\n".join((CAUSE_UNKNOWN, *texts[:1]))]
+    return texts
 
 
 def footnote_lines(diagnosis: Diagnosis, reminders: Sequence[Finding]) -> Iterator[str]:
@@ -119,17 +192,20 @@ def answer_text(answer: HealthAnswer) -> str:
     return f"{REPLIES[answer.reply]}: {clean(answer.reason)}"
 
 
-def headline(diagnosis: Diagnosis, overall: Overall) -> str:
-    """Return the first line of `doctor`: a mark, the count of findings, and the quorum."""
-    sign = mark(overall is Overall.HEALTHY)
-    if overall is Overall.UNPROVEN:
+def headline(diagnosis: Diagnosis, health: HealthAnswers) -> str:
+    """Return the first line of `doctor`: a mark, the effect or else a count, and the quorum."""
+    sign = mark(health.overall is Overall.HEALTHY)
+    if health.overall is Overall.UNPROVEN:
         sign = click.style("?", fg="yellow")
-    lines = [f"{sign} {clean(diagnosis.evidence.name)}: {counted(diagnosis)}"]
+    effect = effect_of(diagnosis.evidence, health) if diagnosis.is_bad else ""
+    subject = clean(f"{diagnosis.evidence.name} {effect}".strip())
+    facts = [] if effect else [counted(diagnosis)]
     if diagnosis.quorum.voters:
-        lines.append(quorum_text(diagnosis.quorum))
+        facts.append(quorum_text(diagnosis.quorum))
     if diagnosis.change is not None:
-        lines.append(clean(str(diagnosis.change)))
-    return "; ".join(lines)
+        facts.append(clean(str(diagnosis.change)))
+    text = f"{subject}: {'; '.join(facts)}" if facts else subject
+    return sign + wrapped("  ", text)[1:]
 
 
 def counted(diagnosis: Diagnosis) -> str:
@@ -200,7 +276,10 @@ MOST_CHANGES = 12  # that stay on the screen
 
 
 async def watch(
-    diagnose: Callable[[Diagnosis | None], Awaitable[Diagnosis]], *, as_json: bool
+    diagnose: Callable[[Diagnosis | None], Awaitable[Diagnosis]],
+    *,
+    as_json: bool,
+    details: bool = False,
 ) -> NoReturn:
     """Diagnose the cluster again and again, until Ctrl-C.
 
@@ -218,7 +297,7 @@ async def watch(
         if on_screen:
             recent_changes = [*recent_changes, *changes][-MOST_CHANGES:]
             click.clear()
-            click.echo(diagnosis_text(diagnosis))
+            click.echo(diagnosis_text(diagnosis, details=details))
             click.echo("\n".join(["", "Changes:", *recent_changes]) if recent_changes else "")
         else:
             for change in changes:

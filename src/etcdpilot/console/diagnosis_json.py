@@ -1,5 +1,6 @@
 """Turns a diagnosis into the JSON of `doctor` and of the dashboard."""
 
+from dataclasses import asdict
 from typing import Any
 
 from etcdpilot.console.advice import selection
@@ -10,10 +11,11 @@ from etcdpilot.console.documents import (
     finding_document,
     next_step_document,
 )
+from etcdpilot.diagnosing.effects import is_cause_unknown
 from etcdpilot.model.advice import rendered
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswers
 from etcdpilot.model.selection import Selection
 
@@ -26,12 +28,21 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
         "health": answers_document(answers_of(diagnosis)),
         "running_change": change_document(diagnosis.change),
         "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
+        "is_cause_unknown": is_cause_unknown(diagnosis.findings),
+        "evidence": blocks_document(diagnosis.evidence),
         "next_step": next_step_document(diagnosis.next_step, cluster),
         "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
         "last_hour": [fields_of(each, *EVENT_FIELDS) for each in diagnosis.evidence.events],
         "auth_enabled": diagnosis.evidence.auth_enabled,
         "client_paths": [paths_document(x) for x in diagnosis.evidence.members if x.answers],
     }
+
+
+def blocks_document(evidence: ClusterEvidence) -> list[dict[str, Any]]:
+    """Return the JSON of the blocks of evidence, in which nothing is shortened."""
+    from etcdpilot.diagnosing.member_blocks import member_blocks
+
+    return [asdict(block) for block in member_blocks(evidence)]
 
 
 def answers_document(health: HealthAnswers) -> dict[str, Any]:

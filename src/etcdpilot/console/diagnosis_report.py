@@ -15,12 +15,14 @@ from etcdpilot.console.diagnosis import QUESTIONS, answer_text, answers_of, coun
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
+from etcdpilot.diagnosing.member_blocks import member_blocks
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.member_blocks import block_lines
 from etcdpilot.model.units import size, time_text
 
 HEADS = ("Member", "State", "Version", "Database", "In use", "Revision", "Client URL")
@@ -58,6 +60,8 @@ def markdown_report(diagnosis: Diagnosis) -> str:
         parts += [text for text in (finding.what, finding.why) if text]
         if finding.remedy:
             parts.append(f"**What to do:** {shown(finding.remedy)}")
+    for block in evidence_blocks(evidence):
+        parts.append("\n".join(f"    {line}" for line in block))
     rows = [HEADS, ("---",) * len(HEADS)]
     rows += [member_cells(member, evidence) for member in evidence.members]
     parts += ["## Members", "\n".join(f"| {' | '.join(row)} |" for row in rows)]
@@ -93,6 +97,7 @@ def html_report(diagnosis: Diagnosis) -> str:
         f"<p>{escape(counted(diagnosis))}; {escape(quorum_text(diagnosis.quorum))}</p>",
         f"<ul>{answers}</ul>",
         *(html_finding(each) for each in diagnosis.findings),
+        *(html_block(each) for each in evidence_blocks(evidence)),
         "<h2>Members</h2>",
         f"<table><tr>{head}</tr>{rows}</table>",
     ]
@@ -106,6 +111,16 @@ def html_report(diagnosis: Diagnosis) -> str:
         '<meta name="viewport" content="width=device-width">\n'
         f"<title>{escape(clean(title(evidence)))}</title>\n<style>{STYLE}</style>\n<body>\n{body}\n</body>\n</html>\n"
     )
+
+
+def evidence_blocks(evidence: ClusterEvidence) -> list[list[str]]:
+    """Return the lines of each block of evidence, with times that stay true in a ticket."""
+    return [lines for block in member_blocks(evidence) if (lines := block_lines(block, None))]
+
+
+def html_block(lines: list[str]) -> str:
+    text = "\n".join(lines)
+    return f"<pre>{escape(text)}</pre>"
 
 
 def html_row(cells: tuple[str, ...]) -> str:

@@ -350,7 +350,7 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         from etcdpilot.observing.installed.finder import explain_empty_search
 
         search = explain_empty_search(LocalMachine(), str(Path.cwd()), has_engine=has_engine())
-        missing.advice = Remedy(search.advice, missing.advice)
+        missing.advice = Remedy(search.evidence, search.advice, missing.advice)
         missing.advice += f"\nOr {other_selections()}, to use a cluster that something else built."
         missing.advice += "\nAfter `docker compose down`, bring its containers up first."
         if selection().verb in ("doctor", "repair"):

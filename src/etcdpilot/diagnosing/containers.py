@@ -75,7 +75,10 @@ def with_removed_containers(found: list[Finding], evidence: ClusterEvidence) -> 
     what = "The member is down: no container on {} is called {}."
     causes = (
         replace(
-            x.instead(remedy), severity=worst, what=what.format(other.machine.name, hosts[x.where])
+            x.instead(remedy),
+            lacks_cause=False,
+            severity=worst,
+            what=what.format(other.machine.name, hosts[x.where]),
         )
         for x in removed
     )

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import (
     BY_REPAIR,
@@ -14,7 +15,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     standings_of_voters,
 )
-from etcdpilot.diagnosing.membership import is_hung, reason, restart_advice, why_down
+from etcdpilot.diagnosing.membership import is_hung, lacks_cause, reason, restart_advice, why_down
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.facts import LOST_QUORUM, Fix
 from etcdpilot.model.findings import Finding
@@ -65,9 +66,10 @@ def all_down(evidence: ClusterEvidence) -> Finding:
         by_reason[why.removeprefix(", and").lstrip(":,. ")].append(member.name)
     reasons = "; ".join(f"{listed(tuple(names))}: {why}" for why, names in by_reason.items())
     kind = "voter" if any(each.answers for each in evidence.members) else "member"
-    return Finding.critical(
-        "CLU-022", CLUSTER, f"No {kind} answers. {reasons}.", "", next(iter(todo.values()), "")
-    )
+    what, first_todo = f"No {kind} answers. {reasons}.", next(iter(todo.values()), "")
+    finding = Finding.critical("CLU-022", CLUSTER, what, "", first_todo)
+    is_unexplained = all(lacks_cause(each, evidence) for each in evidence.members)
+    return replace(finding, lacks_cause=is_unexplained)
 
 
 def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:

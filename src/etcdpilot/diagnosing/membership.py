@@ -29,6 +29,7 @@ from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, menti
 from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.etcd.learners import NEVER_VOTES, HiddenLearner
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.facts import (
     BLOCKED,
     DOWN,
@@ -84,6 +85,7 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
             what,
             after,
             reason=reason_why.lstrip(".:, ").removeprefix("and "),
+            lacks_cause=lacks_cause(member, evidence),
         ).with_fix(todo)
 
 
@@ -135,6 +137,15 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
                 else "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
                 "its peer certificate."
             )
+
+
+def lacks_cause(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """Tell whether no refusal, log or certificate says why a member is down."""
+    host = evidence.host(member.name)
+    is_explained = (
+        obstacle(member.name, evidence) or (host and host.cause) or member.signs.refuses_tls
+    )
+    return not (is_explained or member.no_answer is NoAnswer.WITHOUT_CERTIFICATE)
 
 
 def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Advice | Fix]:
@@ -535,7 +546,11 @@ def outdated_endpoint(evidence: ClusterEvidence) -> Iterator[Finding]:
     has_failed = any(not each.answers for each in members_of(evidence))
     if evidence.starts or (has_failed and (evidence.entrances or evidence.installed)):
         return  # it may be the URL or the forwarded port of a member that has failed
+    awaited = [x.entry for x in members_of(evidence) if x.entry and not x.entry.client_urls]
+    unpublished = {url.host for entry in awaited for url in urls_in(*entry.peer_urls)}
     for member in evidence.members:
+        if any(url.host in unpublished for url in urls_in(member.url)):
+            continue  # a member publishes its client URL only when it has started
         if member.entry is None and not member.answers:
             yield Finding.warning(
                 "CLU-023",

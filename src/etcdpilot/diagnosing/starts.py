@@ -1,6 +1,7 @@
 """Reports members that do not start, or crash-loop. That needs access to their hosts."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import BY_REPAIR, is_forming, is_on, quorum_of
 from etcdpilot.diagnosing.data_remedies import LOOK_AT_ALL, can_be_rebuilt, data_remedy, joining
@@ -65,6 +66,7 @@ CODE_OF = {
     StartFault.OTHER: "CLU-037",
     StartFault.UNKNOWN: "CLU-038",
 }
+NOT_RUNNING = "etcd does not run on its host"
 # These would advise to start a member that cannot start.
 OF_MEMBER = (MEMBER_DOWN, NEVER_STARTED, STUCK_LEARNER, NO_LEADER, CRASH_LOOP)
 OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
@@ -209,7 +211,7 @@ def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) 
 
 def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     """Nothing shows that a start would fail."""
-    how = "it was stopped" if member.log.was_stopped else "etcd does not run on its host"
+    how = "it was stopped" if member.log.was_stopped else NOT_RUNNING
     if member.changed_file:
         how = f"its last start failed, but {member.changed_file} has changed since"
     elif member.failure:
@@ -248,7 +250,8 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         remedy = Fix(warning, removal, reloading(member), remedy)
     reason = member.location.obstacle or how
     what, severity = f"The member is down: {reason}.", severity_of(member, evidence)
-    return Finding(MEMBER_DOWN, severity, member.name, what, data, reason=reason).with_fix(remedy)
+    finding = Finding(MEMBER_DOWN, severity, member.name, what, data, reason=reason)
+    return replace(finding.with_fix(remedy), lacks_cause=reason is NOT_RUNNING)
 
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:

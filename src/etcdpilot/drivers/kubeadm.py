@@ -69,7 +69,10 @@ class KubeadmDriver(SystemdDriver):
         return self.wanted.manager.stop
 
     def member_location(self) -> MemberLocation:
-        return replace(super().member_location(), log=POD_LOG, where=self.member.service.unit)
+        location = super().member_location()
+        return replace(
+            location, log=POD_LOG, where=self.member.service.unit, manager_unit="kubelet"
+        )
 
     async def enable(self) -> None:
         """`start` does that."""

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.login import Password
     from etcdpilot.model.advice import Advice
+    from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.state.installed import InstalledMember
 
@@ -67,6 +68,7 @@ class ClientConfig:
     password: str = field(default="", repr=False)
     installed: tuple[InstalledMember, ...] = ()
     unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
+    lookalikes: tuple[MemberBlock, ...] = ()  # on those that have no member
     pods: Callable[[Awaitable[bool]], Awaitable[PodsEvidence]] | None = None  # of --pods
     names: tuple[str, ...] = ()  # of the members at the endpoints, if they are known
     state: Path | None = None  # the state directory, if it has a cluster file

@@ -24,10 +24,11 @@ LISTENING = {
 TLS_FILES = tuple(
     f"{port}{name}-file" for port in ("", "peer-") for name in ("cert", "key", "trusted-ca")
 )
+SUPERVISOR_ARGUMENTS = ("supervisorctl", "supervisord.conf", "supervised")
 
 # Prints pairs of a word and a value, each ended by a NUL, and nothing for a sound member.
 # $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs, $7 engine, $8 container;
-# then OPTION=FILE.
+# then OPTION=FILE, and manager=UNIT for a static pod.
 GLANCE = (
     OWN_ENGINE
     + MOVED_FILE
@@ -126,6 +127,13 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
         count=$(systemctl show -p NRestarts -- "$unit")
         count=${count#*=}
     fi
+    for each; do
+        case $each in manager=*) manager=${each#*=} ;; esac
+    done
+    [ -z "${manager:-}" ] || case $(systemctl show -p LoadState -p ActiveState -- "$manager") in
+    '' | *=active* | *=not-found*) ;;
+    *) say unmanaged yes ;;
+    esac
     [ "${count:-0}" -gt 1 ] && say restarts "$count" || true
 } 2>/dev/null
 """
@@ -179,6 +187,10 @@ for each; do
     case $each in
     # A move changes its ctime, and cures nothing.
     manifest=*) stat -L --printf 'used\0%s %u %f %.6Y %U %n\0' -- "${each#*=}" 2>/dev/null ;;
+    manager=*) ;;
+    supervisorctl=*) supervisorctl=${each#*=} ;;
+    supervisord.conf=*) supervisord_conf=${each#*=} ;;
+    supervised=*) supervised=${each#*=} ;;
     client-ports=*) ports=${each#*=} ;;
     directory=*) check WorkingDirectory "${each#*=}" -x ;;
     program=*) check ExecStart "${each#*=}" -x ;;
@@ -207,9 +219,9 @@ if [ -n "$unit" ]; then
     journal() { journalctl -q --no-pager -a -u "$unit" -n 4000 -o json "$@" 2>/dev/null; }
     fields=MESSAGE,PRIORITY,PACKAGE,INVOCATION_ID,_SYSTEMD_INVOCATION_ID # selecting needs systemd 236
     say journal "$({ journal --output-fields=$fields || journal; } | tail -c 3145728)"
-    shown=$(systemctl show -- "$unit" 2>/dev/null) || { shown='' && say unanswered systemctl; }
+    shown=$(TZ=UTC systemctl show -- "$unit" 2>/dev/null) || { shown='' && say unanswered systemctl; }
     say unit "$(printf '%s\n' "$shown" | grep -E \
-        '^(Id|Type|MainPID|LoadState|ActiveState|Result|ExecMain.*|NRestarts|NeedDaemonReload|(Condition|Assert)\w+)=')"
+        '^(Id|Type|MainPID|(Load|Active|Sub)State|Result|ExecMain.*|NRestarts|NeedDaemonReload|(Condition|Assert|StateChange)\w+)=')"
     settings=$(printf '%s\n' "$shown" | sed -n -E -e 's/^(ExecStart=)[{] path=([^;]*) ;.*/\1\2/p' \
         -e 's/^(EnvironmentFile)s?(=.*) [(]ignore.*/\1\2/p' \
         -e '/^(Id|MainPID|FragmentPath|DropInPaths|WorkingDirectory|Requires|Requisite|BindsTo)=/p')
@@ -270,6 +282,19 @@ fi
     say suspended "$engine unpause $container"
 [ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
 life_of "${holder:-$main}" && (born=$life && life_of self && say age "$((life - born))")
+
+# For its block of evidence.
+say now "$(date +%s)" boot "$(sed -n 's/^btime //p' /proc/stat 2>/dev/null)"
+[ "${holder:-${main:-0}}" = 0 ] || say command "$(tr '\0' '\037' 2>/dev/null <"/proc/${holder:-$main}/cmdline")"
+[ -z "$engine" ] || say container "$("$engine" container inspect -- "$container" 2>/dev/null)"
+manager_log() { say manager-log "$(journalctl -q --no-pager -a -n 600 -o json "$@" 2>/dev/null | tail -c 1048576)"; }
+if [ -n "${manager:-}" ]; then
+    say manager "$(TZ=UTC systemctl show -p LoadState,ActiveState,NRestarts,StateChangeTimestamp -- "$manager" 2>/dev/null)"
+    manager_log -u "$manager"
+elif [ -n "${supervised:-}" ] && [ "$(id -u)" = 0 ] && command -v "$supervisorctl" >/dev/null; then
+    say supervised "$(timeout 5 "$supervisorctl" -c "$supervisord_conf" status "$supervised" 2>&1)"
+    manager_log -u supervisor -u supervisord
+fi
 say end yes
 """
 )
@@ -293,6 +318,10 @@ def arguments(location: MemberLocation) -> tuple[str, ...]:
         files.append(f"directory={location.directory}")
     if location.program:
         files.append(f"program={location.program}")
+    if location.manager_unit:
+        files.append(f"manager={location.manager_unit}")
+    for name, value in zip(SUPERVISOR_ARGUMENTS, location.supervisor, strict=False):
+        files.append(f"{name}={value}")
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
     return (location.data, location.wal, location.user, *logs, *files)
 

@@ -74,6 +74,7 @@ class Finding:
     about: str = field(default="", compare=False)
     # The part of `what` that explains a symptom, for a reader who has just been told the symptom.
     reason: str = field(default="", compare=False)
+    lacks_cause: bool = field(default=False, compare=False)  # it says that a member fails, not why
 
     @property
     def is_present_fault(self) -> bool:

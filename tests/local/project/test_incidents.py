@@ -17,7 +17,7 @@ from lab.support.waits import until
 from tests.local.pki.certified_cluster import NAMES, Certified
 from tests.local.restoring import Restoring
 from tests.support.accepted_certificates import old_authorities
-from tests.support.stable_screens import replaced, stable
+from tests.support.stable_screens import height_of_doctor, replaced, stable
 from tests.support.terminal_session import TerminalSession
 from tests.support.transcripts import compare_with_stored
 from tests.support.way_back import printed_way_back
@@ -67,6 +67,7 @@ class Shop(Certified):
         usual = {str(self.path): "/home/ops"}
         for number, (client, peer) in enumerate(self.ports):
             usual |= {f":{client}": f":{2379 + 2 * number}", f":{peer}": f":{2380 + 2 * number}"}
+        assert height_of_doctor(self.terminal.text, usual) <= 24
         return stable(with_last_copy_chosen(self.terminal.text), usual)
 
 

@@ -225,4 +225,4 @@ def test_a_host_that_fails_during_the_choice_of_a_repair_hides_no_finding(monkey
     monkeypatch.setattr("etcdpilot.workflows.repair.foreign_next_step.foreign_next_step", failing)
     before = diagnosis_of(cluster_evidence(dead(2)))
     after = asyncio.run(with_external_step(None, before))
-    assert after.findings == before.findings and "h2 failed" in diagnosis_text(after)
+    assert after.findings == before.findings and "h2 failed" in diagnosis_text(after, details=True)

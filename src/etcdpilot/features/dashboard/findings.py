@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.member_blocks import member_blocks
 from etcdpilot.features.dashboard.actions import WITHOUT_HOSTS, suggested_action
 from etcdpilot.features.dashboard.health import title_of
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -16,6 +17,8 @@ from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded
 from etcdpilot.model.reports.maintenance import Trouble
+from etcdpilot.model.reports.member_blocks import alike_blocks, block_lines
+from etcdpilot.model.reports.member_blocks import title_of as title_of_blocks
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
@@ -60,6 +63,20 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
         id=f"finding-{hash_of(joined(rule, places))}",
     )
     return tag("li", details, class_=KINDS[severity])
+
+
+def evidence_view(cluster: WatchedCluster, member: str = "") -> Html | None:
+    """Show the blocks of evidence as `doctor` does: all of them, or that of one member."""
+    diagnosis = cluster.present_diagnosis
+    if diagnosis is None:
+        return None
+    blocks = [each for each in member_blocks(diagnosis.evidence) if member in ("", each.member)]
+    views = []
+    for alike in alike_blocks(blocks):
+        lines = block_lines(alike[0], None)[1:]
+        if lines:
+            views.append([tag("h3", title_of_blocks(alike)), tag("pre", "\n".join(lines))])
+    return tag("div", views, id="evidence") if views else None
 
 
 def problem_cards(problems: Sequence[OpenProblem], cluster: WatchedCluster) -> Html | None:

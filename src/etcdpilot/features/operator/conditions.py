@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from etcdpilot.clusterfile.resource import section
+from etcdpilot.diagnosing.member_blocks import member_blocks
 from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -17,6 +18,7 @@ from etcdpilot.model.facts import Ailment
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import repairs_in
 from etcdpilot.model.reports.maintenance import Trouble
+from etcdpilot.model.reports.member_blocks import alike_blocks, block_lines
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
@@ -251,4 +253,11 @@ def problems_of(status: Status) -> list[StatusProblem]:
         what = f"The cluster is not healthy: {'; '.join((*faults, *status.alarms)) or 'it has no leader'}."
         remedy = Remedy("If this lasts, look for the cause:", Command("upkeep run --only doctor"))
         found = [StatusProblem("Unhealthy", what, remedy=remedy)]
+    found[0] = replace(found[0], why=Remedy(found[0].why, *evidence_lines(status)))
     return [replace(each, is_outage=True) for each in found]
+
+
+def evidence_lines(status: Status) -> list[str]:
+    """Word the block of evidence of each fault, with times, because a status is read later."""
+    blocks = member_blocks(status.diagnosis.evidence) if status.diagnosis else ()
+    return [line for alike in alike_blocks(blocks) for line in block_lines(alike[0], None)]

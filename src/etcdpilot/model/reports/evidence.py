@@ -36,6 +36,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
     from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
+    from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
     from etcdpilot.model.reports.past_data import PastData
@@ -366,6 +367,7 @@ class ClusterEvidence:
     tunnels: tuple[NeededTunnel, ...] = ()
     client_ports: tuple[PortAccess, ...] = ()  # of members that were asked from their own hosts
     unread_hosts: tuple[str, ...] = ()  # that --host names
+    lookalikes: tuple[MemberBlock, ...] = ()  # on those of them that have no member
     edited_starts: tuple[EditedStart, ...] = ()
     fillers: tuple[tuple[str, DiskFillers], ...] = ()  # by member, if its disk was searched
     asked_at: datetime | None = None  # when the first question went to the members

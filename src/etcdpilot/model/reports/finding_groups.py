@@ -1,5 +1,7 @@
 """Folds findings for a reader, so that each cause stands once. JSON has them all."""
 
+import re
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import field, replace
 
@@ -23,7 +25,8 @@ class FindingGroup:
     consequences: list[Finding] = field(default_factory=list)
 
 
-def folded(findings: Sequence[Finding]) -> list[FindingGroup]:
+def folded(findings: Sequence[Finding], *, is_brief: bool = False) -> list[FindingGroup]:
+    """Group the findings. If `is_brief`, errors are alike although their numbers differ."""
     groups: dict[object, FindingGroup] = {}
     homes: dict[object, FindingGroup] = {}  # by rule and place, and by rule alone
     for finding in findings:
@@ -31,16 +34,21 @@ def folded(findings: Sequence[Finding]) -> list[FindingGroup]:
         if group:
             group.consequences.append(finding)
         else:
-            group = groups.setdefault(kind_of(finding), FindingGroup([]))
+            group = groups.setdefault(kind_of(finding, is_brief), FindingGroup([]))
             group.alike.append(finding)
         homes.setdefault((finding.rule, finding.where), group)
         homes.setdefault(finding.rule, group)
     return list(groups.values())
 
 
-def kind_of(finding: Finding) -> tuple[str, Severity, str]:
+def kind_of(finding: Finding, is_brief: bool = False) -> tuple[str, Severity, str]:
     """Return what findings share if they are the same fault on different members."""
-    return finding.rule, finding.severity, finding.why
+    is_rough = is_brief and finding.severity.is_bad
+    return (
+        finding.rule,
+        finding.severity,
+        re.sub(r"\d+", "", finding.why) if is_rough else finding.why,
+    )
 
 
 def merged(alike: Sequence[Finding]) -> Finding:
@@ -55,6 +63,17 @@ def merged(alike: Sequence[Finding]) -> Finding:
     if len(lines) > 1 and len(subjects) > 1:
         lines = [f"{listed(tuple(places))}: {text}" for text, places in places_by_text.items()]
     return replace(alike[0], where=listed(subjects), what="\n".join(lines), container="")
+
+
+def in_general(alike: Sequence[Finding]) -> list[Finding]:
+    """Put MEMBER in place of their names in paths, if several members then say the same."""
+
+    def general(finding: Finding) -> str:
+        return finding.what.replace(f"/{finding.where}/", "/MEMBER/")
+
+    places = {(general(each), each.where) for each in alike}
+    times = Counter(what for what, _ in places)
+    return [replace(x, what=general(x)) if times[general(x)] > 1 else x for x in alike]
 
 
 def held_back(findings: Sequence[Finding]) -> list[Finding]:

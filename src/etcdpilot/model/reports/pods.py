@@ -6,11 +6,13 @@ from enum import Enum, auto
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.member_blocks import NO_EXCERPT, FailedProbe, LogExcerpt
 from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.pod_manager import Kubectl
 
 UNRESOLVED = re.compile(r"does not have an IP per initial member|no such host|failed to resolve")
 START_TIME = timedelta(minutes=2)  # for a start script
+PROBE_TIME = timedelta(minutes=1)  # in which a probe that still fails has another event
 
 
 class PodCondition(Enum):
@@ -87,6 +89,17 @@ class PodReport:
     script_step: str = ""  # the last line of Bitnami's start script, while etcd has logged nothing
     starts_empty: bool = False  # that script has found no data
     started: datetime | None = None  # its present container
+    # For its block of evidence.
+    created: datetime | None = None
+    command: tuple[str, ...] = ()
+    failed_probes: tuple[FailedProbe, ...] = ()  # the last event of each kind
+    excerpt: LogExcerpt = NO_EXCERPT
+
+    def is_failing(self, probe: FailedProbe, now: datetime) -> bool:
+        """Tell whether this is its liveness probe, and has just failed for this container."""
+        at = probe.output.at
+        is_present = at is not None and now - at < PROBE_TIME and at >= (self.started or at)
+        return probe.name == "liveness" and is_present
 
     def has_had_its_chance(self, now: datetime) -> bool:
         """Tell whether waiting is in vain, if it does not work. One failed start may be bad luck,

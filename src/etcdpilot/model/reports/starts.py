@@ -16,6 +16,7 @@ from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.peers import OpenConnections
 
 
@@ -72,6 +73,9 @@ class MemberLocation:
     way_to_permit: str = ""  # the driver's own advice if etcd may not write its data
     program: str = ""  # the binary of etcd on the host, if no unit names it directly
     directory: str = ""  # in which supervisord starts it
+    # The unit that starts it without being its own: the kubelet, or that of RKE2.
+    manager_unit: str = field(default="", compare=False)
+    supervisor: tuple[str, ...] = field(default=(), compare=False)  # client, configuration, program
 
     @property
     def wal(self) -> str:
@@ -316,6 +320,7 @@ class StartEvidence:
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command
     started: float | None = None  # its process, in seconds since 1970 by the clock of this machine
     connections: OpenConnections | None = None  # at its busiest client listener
+    block: MemberBlock | None = field(default=None, repr=False, compare=False)
 
     @property
     def is_examined(self) -> bool:

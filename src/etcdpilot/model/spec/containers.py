@@ -61,6 +61,7 @@ class EngineCheck:
     has_failed: bool
     failures: int = 0  # in a row
     output: str = ""  # of the last run
+    command: tuple[str, ...] = field(default=(), repr=False)  # as the engine runs it
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,6 +134,11 @@ class Manager:
         return ""
 
     @property
+    def status_query(self) -> tuple[str, ...]:
+        """The client, the configuration and the program with which supervisord is asked."""
+        return ()
+
+    @property
     def options_place(self) -> str:
         """Where the options of etcd are changed; empty if that is its unit."""
         return ""

@@ -51,6 +51,10 @@ class Supervisord(Manager):
         return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property
+    def status_query(self) -> tuple[str, ...]:
+        return (self.client, self.config, self.unit)
+
+    @property
     def group(self) -> str:
         return self.unit.partition(":")[0]
 

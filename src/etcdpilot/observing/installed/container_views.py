@@ -79,7 +79,8 @@ async def with_inner_view(
         keys_inside=int(count[1]) if count else None,
     )
     with suppress(ValueError):  # repeated looks need its present verdict
-        engine = replace(engine, check=parse_check(json.loads(said.first("state"))))
+        command = engine.check.command if engine.check else ()
+        engine = replace(engine, check=parse_check(json.loads(said.first("state")), command))
     tagged = said.first("tagged")
     engine = replace(engine, is_tag_moved=bool(tagged) and engine.image_id not in tagged)
     return replace(member, manager=engine, seen=view, user=member.user or said.first("uid"))

@@ -335,14 +335,20 @@ def engine_of(container: Inspected, program: str) -> Engine:
         is_up=is_up(container),
         starts_at_boot=program == "docker" and policy in ("always", "unless-stopped"),
         pid=container["State"].get("Pid", 0),
-        check=parse_check(container["State"]),
+        check=parse_check(container["State"], check_command(config)),
         has_run=not container["State"].get("StartedAt", "").startswith("0001"),
         lacks_program=container["Path"].startswith("-") and "etcd" in config.get("Image", ""),
         has_failed=status != "running" or bool(container.get("RestartCount")),
     )
 
 
-def parse_check(state: Inspected) -> EngineCheck | None:
+def check_command(config: Inspected) -> tuple[str, ...]:
+    """Return the health check as the engine runs it."""
+    kind, *words = (config.get("Healthcheck") or {}).get("Test") or [""]
+    return ("/bin/sh", "-c", *words) if kind == "CMD-SHELL" else tuple(words)
+
+
+def parse_check(state: Inspected, command: tuple[str, ...] = ()) -> EngineCheck | None:
     """Podman before 4 has another key. A container that does not run keeps an old verdict."""
     health = state.get("Health") or state.get("Healthcheck") or {}
     status = health.get("Status")
@@ -350,9 +356,8 @@ def parse_check(state: Inspected) -> EngineCheck | None:
         return None
     output = (health.get("Log") or [{}])[-1].get("Output", "")
     shown = clean(" ".join(output.split()))[-400:]
-    return EngineCheck(
-        status == "healthy", status == "unhealthy", health.get("FailingStreak", 0), shown
-    )
+    failures = health.get("FailingStreak", 0)
+    return EngineCheck(status == "healthy", status == "unhealthy", failures, shown, command)
 
 
 def port_bindings(ports: Inspected) -> tuple[PortBinding, ...]:

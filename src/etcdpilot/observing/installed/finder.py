@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -12,12 +13,24 @@ from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import running_etcds
 from etcdpilot.observing.installed.installations import find_etcds, is_enabled
 
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.member_blocks import MemberBlock
+
 NONE_THERE = "no etcd was found there."
 
 
 class EmptySearch(NamedTuple):
     reason: str  # a sentence about a host that is left out
     advice: Remedy
+    lookalikes: tuple[MemberBlock, ...] = ()
+
+    @property
+    def evidence(self) -> Remedy:
+        """Word the failed units and containers that may be etcd."""
+        from etcdpilot.model.reports.member_blocks import block_lines
+
+        now = datetime.now(UTC)
+        return Remedy(*(line for each in self.lookalikes for line in block_lines(each, now)))
 
     @property
     def summary(self) -> str:
@@ -91,6 +104,7 @@ def explain_empty_search(
 ) -> EmptySearch:
     """Say what could not be asked, and lead to the data that is there. `folders` may have some."""
     from etcdpilot.observing.installed.containers import embedded_data, silent_engines
+    from etcdpilot.observing.installed.lookalikes import find_lookalikes
     from etcdpilot.observing.installed.stray_data import stray_data_advice
 
     reason, advice = NONE_THERE, Remedy()
@@ -111,13 +125,14 @@ def explain_empty_search(
     if machine.is_remote and not advice and any(running_etcds(machine, in_containers=True)):
         reason = "etcd runs in a container that root's Docker or Podman does not list."
         advice = Remedy(f"On {machine.name}, {reason} For Kubernetes, pass --pods.")
-    return EmptySearch(reason, advice or stray_data_advice(machine, *folders))
+    lookalikes = find_lookalikes(machine, has_engine=has_engine)
+    return EmptySearch(reason, advice or stray_data_advice(machine, *folders), lookalikes)
 
 
 def nothing_found(searches: Mapping[str, EmptySearch]) -> SpecError:
     """Do not advise --endpoints: if those do not answer, their advice is --host."""
     hosts = listed(tuple(searches))
-    advice = Remedy(*(each.advice for each in searches.values()))
+    advice = Remedy(*(Remedy(each.evidence, each.advice) for each in searches.values()))
     if any(each.reason != NONE_THERE for each in searches.values()):
         return SpecError(f"The search for etcd on {hosts} is incomplete.", remedy=advice)
     return SpecError(

@@ -26,6 +26,8 @@ from etcdpilot.kube.objects import (
     time_in,
 )
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.redaction import redacted, redacted_command
+from etcdpilot.model.reports.member_blocks import FailedProbe, QuotedLine
 from etcdpilot.model.reports.pods import (
     ContainerEnd,
     PodBudget,
@@ -46,6 +48,7 @@ LEAVES = re.compile(r"member\W+remove")
 STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 SCRIPT_ERROR = re.compile(r"^(?:[^\s{]+ +){0,3}\[?(?:ERROR|FATAL|Error)\b")
+FAILED_PROBE = re.compile(r"(Liveness|Readiness|Startup) probe (?:failed|errored):?(.*)", re.DOTALL)
 SCRIPT_STEP, NO_DATA = " ==> ", "no data from previous deployments"
 READY_SECONDS = 30  # for etcd to start, beside the times of its probes
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
@@ -138,7 +141,23 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         unready=unreadiness_of(pod, own) if condition is PodCondition.RUNNING else None,
         leaves_on_stop=leaves_on_stop(container),
         started=time_in(part(status, "state", "running").get("startedAt")),
+        created=time_in(pod["metadata"].get("creationTimestamp")),
+        command=redacted_command(
+            [*(container.get("command") or ()), *(container.get("args") or ())]
+        ),
+        failed_probes=failed_probes(own),
     )
+
+
+def failed_probes(events: Sequence[KubeObject]) -> tuple[FailedProbe, ...]:
+    """Return the last failure of each kind of probe, without etcdctl's log of its retries."""
+    probes = {}
+    for event in events:
+        message = re.sub(r'\{"level":.*\n', "", event.get("message", ""))
+        if failure := FAILED_PROBE.match(message):
+            output = QuotedLine(redacted(failure[2]) or "no output", time_in(last_seen(event)))
+            probes[failure[1]] = FailedProbe(failure[1].lower(), output)
+    return tuple(probes.values())
 
 
 def unreadiness_of(pod: KubeObject, events: Sequence[KubeObject]) -> Unreadiness | None:
@@ -258,6 +277,7 @@ async def with_log(api: KubeApi, namespace: str, pod: PodReport, always: bool) -
     if is_sound or pod.condition not in (PodCondition.ENDED, PodCondition.RUNNING):
         return pod
     from etcdpilot.observing.starts.log_endings import NEXT_RUN, log_report, plain_lines
+    from etcdpilot.observing.starts.log_excerpts import excerpt_of
 
     async def read(*, previous: bool) -> list[str] | Unknown:
         try:
@@ -292,6 +312,7 @@ async def with_log(api: KubeApi, namespace: str, pod: PodReport, always: bool) -
         is_stranger=any(map(STRANGER.search, ended)),
         script_step=shortened(steps[-1]) if is_in_script else "",
         starts_empty=any(NO_DATA in line for line in steps),
+        excerpt=excerpt_of((line, None) for line in (*previous, NEXT_RUN, *current)),
     )
 
 

@@ -95,6 +95,12 @@ async def examine_once(
         from etcdpilot.observing.starts.data_files import why_not
 
         return StartEvidence(location, why_not(error), why_not(error))
+    if with_data or said["restarts"] or said["unmanaged"]:
+        from etcdpilot.observing.starts.manager_views import (
+            block_of,  # a healthy cluster needs none
+        )
+
+        found = replace(found, block=block_of(said, found))
     if not with_data:
         return found
     if said["hidden"]:

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
@@ -27,10 +28,9 @@ CRITICAL = ("0", "1", "2")  # priorities of the journal
 REFUSED_START = re.compile("Failed with result|repeated too quickly")  # no process need have run
 
 
-def journal_report(text: str) -> LogReport:
-    """Read the output of `journalctl -o json`."""
-    lines: list[str] = []
-    current, written, failed_at = "", 0.0, 0.0
+def journal_messages(text: str) -> Iterator[tuple[str, float]]:
+    """Yield the messages of `journalctl -o json` with their times, and NEXT_RUN between runs."""
+    current = ""
     for line in text.split("\n"):
         try:
             entry = json.loads(line)
@@ -42,22 +42,41 @@ def journal_report(text: str) -> LogReport:
         written = int(entry["__REALTIME_TIMESTAMP"]) / 10**6
         invocation = entry.get("INVOCATION_ID") or entry.get("_SYSTEMD_INVOCATION_ID")
         if invocation and invocation != current:
-            lines.append(NEXT_RUN)
+            yield NEXT_RUN, written
             current = invocation
-        if OF_SYSTEMD.match(message) and not REFUSED_START.search(message):
-            failed_at = written if failure_in([message]) else failed_at
-        elif package := entry.get("PACKAGE"):  # etcd 3.4 sends its level and package as fields
+        package = entry.get("PACKAGE")  # etcd 3.4 sends its level and package as fields
+        if package and not is_account(message):
             level = "fatal" if entry.get("PRIORITY") in CRITICAL else "info"
             fields = {"level": level, "msg": f"{package}: {message.strip()}"}
             message = json.dumps(fields, separators=(",", ":"))
+        yield message, written
+
+
+def is_account(message: str) -> bool:
+    """Tell whether systemd says this about a process that it has tried to run."""
+    return bool(OF_SYSTEMD.match(message)) and not REFUSED_START.search(message)
+
+
+def journal_report(text: str) -> LogReport:
+    """Read the output of `journalctl -o json`."""
+    lines: list[str] = []
+    written, failed_at = 0.0, 0.0
+    for message, written in journal_messages(text):
+        if is_account(message) and failure_in([message]):
+            failed_at = written
         lines += plain_lines(message)
     options = served_options(lines)
     return replace(log_report(lines), written=written, failed_at=failed_at, served_with=options)
 
 
+def properties_in(text: str) -> dict[str, str]:
+    """Read the output of `systemctl show`."""
+    return dict(line.partition("=")[::2] for line in text.splitlines())
+
+
 def unit_report(said: dict[str, list[str]]) -> UnitReport:
     """Read the answers of the script. They have no properties where systemd does not run."""
-    shown = dict(line.partition("=")[::2] for line in "".join(said["unit"]).splitlines())
+    shown = properties_in("".join(said["unit"]))
     if not shown:
         return UnitReport()
     names = ["LoadState"]

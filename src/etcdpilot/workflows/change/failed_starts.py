@@ -25,6 +25,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
+from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
 from etcdpilot.model.state.observation import HostObservation
 
@@ -147,6 +148,7 @@ def locate_member(etcd: InstalledMember) -> MemberLocation:
         if output.startswith("/") and not output.startswith("/dev/")
     )
     is_supervised = etcd.manager.is_outside_systemd and etcd.manager.can_start
+    has_kubelet = isinstance(etcd.manager, Embedded | Kubeadm) and not etcd.log.unit
     return MemberLocation(
         etcd.name,
         options,
@@ -159,6 +161,8 @@ def locate_member(etcd: InstalledMember) -> MemberLocation:
         is_data_guessed=etcd.is_data_guessed,
         program=etcd.program if is_started_indirectly(etcd) else "",
         directory=etcd.directory if is_supervised and not etcd.wrapper else "",
+        manager_unit=etcd.manager.unit if has_kubelet else "",
+        supervisor=etcd.manager.status_query,
     )
 
 

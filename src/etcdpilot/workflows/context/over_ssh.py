@@ -110,6 +110,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
             credentials_for(routed, seen, thread),
             installed=members,
             unread_hosts=tuple(unread),
+            lookalikes=tuple(x for each in seen if each.search for x in each.search.lookalikes),
         )
 
 

@@ -188,7 +188,9 @@ def with_machines(
     These come from the remote hosts, or from this machine if there are none.
     """
     unread_hosts = tuple(host for host, _ in config.unread_hosts)
-    evidence = replace(evidence, installed=installed, unread_hosts=unread_hosts)
+    evidence = replace(
+        evidence, installed=installed, unread_hosts=unread_hosts, lookalikes=config.lookalikes
+    )
     machines = (member.machine for member in config.installed)
     hosts = {machine.name: machine for machine in machines if machine.is_remote}
     if hosts:

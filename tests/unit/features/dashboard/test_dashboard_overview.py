@@ -16,6 +16,7 @@ from etcdpilot.model.losses import DataTrouble, LossCause
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers
+from etcdpilot.model.reports.member_blocks import MemberBlock, ProcessReport
 from tests.support.accessibility import shortcomings
 from tests.unit.features.dashboard.sample_dashboard import NAMES, browser, cluster, status
 
@@ -135,3 +136,13 @@ def test_without_a_forecast_the_database_shows_how_full_it_is(cluster):
     rows = tuple(replace(row, db_size=2**29) for row in status().members)
     cluster.status = replace(status(), members=rows)
     assert quota_days(cluster)[:3] == ("Database full", "25 %", "of 2.0 GiB; no forecast yet")
+
+
+async def test_the_overview_has_the_evidence_that_doctor_shows(browser, cluster):
+    cluster.status = status(NAMES[1:], None)
+    diagnose(cluster, NO_QUORUM)
+    block = MemberBlock("k3s", ProcessReport("<b> is failed", exit_code=3), is_member=False)
+    evidence = replace(cluster.diagnosis.evidence, lookalikes=(block,))
+    cluster.diagnosis = replace(cluster.diagnosis, evidence=evidence)
+    page = (await browser.get("/")).text
+    assert "&lt;b&gt; is failed, exit code 3" in page and not shortcomings(page)

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.features.dashboard.charts import shown_value
-from etcdpilot.features.dashboard.findings import finding_cards
+from etcdpilot.features.dashboard.findings import evidence_view, finding_cards
 from etcdpilot.features.dashboard.happenings import happening_document, last_events_view
 from etcdpilot.features.dashboard.health import findings_of
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -108,6 +108,7 @@ def state_view(row: MemberRow, cluster: WatchedCluster, *, changes: bool) -> Htm
         [notice("bad", each[:1].upper() + each[1:]) for each in row.errors],
         notice("note", row.note) if row.note else None,
         [tag("h2", "Findings"), finding_cards(own, cluster, changes=changes)] if own else None,
+        evidence_view(cluster, row.name),
     )
 
 

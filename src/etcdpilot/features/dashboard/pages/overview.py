@@ -13,7 +13,12 @@ from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.features.dashboard import health
 from etcdpilot.features.dashboard.answers import answers_view
 from etcdpilot.features.dashboard.causes import causes_view
-from etcdpilot.features.dashboard.findings import finding_cards, plan_button, problem_cards
+from etcdpilot.features.dashboard.findings import (
+    evidence_view,
+    finding_cards,
+    plan_button,
+    problem_cards,
+)
 from etcdpilot.features.dashboard.happenings import happening_document, happenings, last_events_view
 from etcdpilot.features.dashboard.health import judged, key_figures, verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -227,5 +232,6 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
         [worries, cards]
         if findings or further
         else worries or tag("p", label("good", "Nothing is wrong.")),
+        evidence_view(cluster),
         tag("details", summary, tag("ul", unchecked), id="unchecked") if unchecked else None,
     )

@@ -1,0 +1,68 @@
+"""Chooses the members whose evidence is shown, and completes their blocks. It reads no finding."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.differences import differences_of_member
+from etcdpilot.diagnosing.option_edits import installed_as
+from etcdpilot.diagnosing.pod_blocks import with_pod_blocks
+from etcdpilot.diagnosing.start_faults import member_for
+from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.redaction import redacted, redacted_command
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_blocks import (
+    FailedProbe,
+    MemberBlock,
+    QuotedLine,
+)
+from etcdpilot.model.reports.starts import StartEvidence
+from etcdpilot.model.state.installed import InstalledMember
+
+
+def member_blocks(evidence: ClusterEvidence) -> tuple[MemberBlock, ...]:
+    """Return a block for each member that does not work, or whose probe or manager fails.
+
+    A member that was stopped with `member stop` has none.
+    """
+    blocks = with_pod_blocks(blocks_of_hosts(evidence), evidence)
+    stopped = dict(evidence.stops)
+    shown = (each for each in blocks if each.member not in stopped and not each.is_empty)
+    return (*shown, *evidence.lookalikes)
+
+
+def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
+    """Yield the blocks of examined members, and of others whose health check fails."""
+    unexamined = list(evidence.installed)
+    for seen in evidence.starts:
+        installed = installed_as(seen.location, evidence)
+        unexamined = [each for each in unexamined if each is not installed]
+        member = member_for(seen.location, evidence)
+        name = member.name if member and member.entry and member.entry.name else seen.location.name
+        block = replace(seen.block or MemberBlock(""), member=redacted(name))
+        block = replace(block, probes=failed_checks(installed))
+        if not (member and standing(member, evidence).works) or keeps_crashing(seen):
+            yield replace(block, differences=differences_of_member(seen, installed, evidence))
+        elif block.probes or (block.manager and not block.manager.runs):
+            yield MemberBlock(
+                block.member, None, block.manager, block.probes, command=block.command
+            )
+    for each in unexamined:
+        if probes := failed_checks(each):
+            yield MemberBlock(redacted(each.name), probes=probes)
+
+
+def keeps_crashing(seen: StartEvidence) -> bool:
+    """Tell whether a member that works now has served only briefly, again and again."""
+    log = seen.log.value if isinstance(seen.log, Known) else None
+    return bool(log and seen.restarts >= MANY_RESTARTS and (log.repeated or log.cut_short))
+
+
+def failed_checks(member: InstalledMember | None) -> tuple[FailedProbe, ...]:
+    """Return the health check of its container if that fails, as the engine really runs it."""
+    engine = member and (member.engine or member.seen.container)
+    if not (engine and engine.check and engine.check.has_failed):
+        return ()
+    name = " ".join(redacted_command(engine.check.command)) or "its health check"
+    return (FailedProbe(name, QuotedLine(redacted(engine.check.output) or "no output")),)

@@ -1,0 +1,261 @@
+"""The block of evidence about a member that does not work: what an expert would look at.
+
+It does not depend on any rule. Its texts have passed `model/redaction.py`, and its times are by the
+clock of this machine.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from enum import StrEnum
+from typing import NamedTuple
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import briefly, plural, time_text
+
+BRIEF = 190  # characters of a line on the screen
+MOST_CHANGES, MOST_DIFFERENCES = 3, 4  # on the screen
+VARYING = re.compile(r"\b[a-f]*\d\w*")  # numbers, IDs and addresses
+
+
+@dataclass(frozen=True, slots=True)
+class QuotedLine:
+    """Holds a line of a log, and its time if that is known."""
+
+    text: str
+    at: datetime | None = None
+    is_warning: bool = False  # and no error, nor a line of a script
+
+    @property
+    def gist(self) -> str:
+        """Return what it shares with its repetitions."""
+        return VARYING.sub("", self.text)
+
+
+@dataclass(frozen=True, slots=True)
+class LogExcerpt:
+    """Holds the lines with which a member began to fail, and those of its latest failure."""
+
+    first: tuple[QuotedLine, ...] = ()  # empty if the latest ones say the same
+    latest: tuple[QuotedLine, ...] = ()
+    longer: tuple[QuotedLine, ...] = ()  # the end of the log
+    failing_since: datetime | None = None
+    served_at: datetime | None = None  # when a run last began to serve
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessReport:
+    """Holds what the manager says about a member's process. `state` is in its own words."""
+
+    state: str
+    exit_code: int | None = None
+    signal: int | None = None
+    restarts: int = 0
+    since: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ManagerReport:
+    """Holds the state of the program that starts a member, and its own last error."""
+
+    name: str
+    runs: bool
+    state: str = ""  # unless it runs
+    restarts: int = 0
+    error: QuotedLine | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class FailedProbe:
+    """Holds the output of a health check, or of a probe of the kubelet, that has failed."""
+
+    name: str
+    output: QuotedLine
+
+
+class ChangedPart(StrEnum):
+    """Names what has changed."""
+
+    BOOT = "boot"
+    FILE = "file"
+    BINARY = "binary"
+    IMAGE = "image"  # a container was created from it
+
+
+@dataclass(frozen=True, slots=True)
+class RecentChange:
+    """Describes something that has changed shortly before the first failure, or since."""
+
+    kind: ChangedPart
+    name: str = ""
+    at: datetime | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class UnlikeSetting:
+    """Describes a setting on which the members that work agree. None means that it is not set."""
+
+    name: str
+    own: str | None
+    others: str | None
+
+
+NO_EXCERPT = LogExcerpt()
+
+
+@dataclass(frozen=True, slots=True)
+class MemberBlock:
+    """Holds the evidence about one member. What is unremarkable is left out."""
+
+    member: str
+    process: ProcessReport | None = None
+    manager: ManagerReport | None = None
+    probes: tuple[FailedProbe, ...] = ()
+    log: LogExcerpt = NO_EXCERPT
+    changes: tuple[RecentChange, ...] = ()  # the newest first
+    differences: tuple[UnlikeSetting, ...] = ()
+    command: tuple[str, ...] = ()
+    is_member: bool = True  # False: a unit or container that only looks like etcd
+
+    @property
+    def is_empty(self) -> bool:
+        """Tell whether it has nothing to show."""
+        return not (rows_of(self, None) or self.command or self.log.longer)
+
+    @property
+    def gist(self) -> object:
+        """Return what the blocks of members with the same fault share."""
+        manager = self.manager and (
+            self.manager.runs,
+            self.manager.error and self.manager.error.gist,
+        )
+        lines = (*self.log.first, *self.log.latest, *(each.output for each in self.probes))
+        gists = frozenset(each.gist for each in lines)
+        return manager, gists, self.differences, self.is_member
+
+
+class Row(NamedTuple):
+    """Is one line of a block for a reader. A line that continues a row has no label."""
+
+    label: str
+    text: str
+
+
+def alike_blocks(blocks: Sequence[MemberBlock]) -> list[list[MemberBlock]]:
+    """Group the blocks that show the same fault."""
+    groups: dict[object, list[MemberBlock]] = {}
+    for block in blocks:
+        groups.setdefault(block.gist, []).append(block)
+    return list(groups.values())
+
+
+def title_of(alike: Sequence[MemberBlock]) -> str:
+    """Return the heading of the first of these blocks, which stands for all of them."""
+    first, others = alike[0], tuple(each.member for each in alike[1:])
+    if not first.is_member:
+        return f"{listed((first.member, *others))}, which may be etcd, and is left alone"
+    return f"Evidence of {first.member}" + (f", and likewise {listed(others)}" if others else "")
+
+
+def block_lines(block: MemberBlock, now: datetime | None) -> list[str]:
+    """Word a block as plain lines, for a text that is no screen of its own."""
+    rows = rows_of(block, now)
+    lines = (f"  {row.label + ':' if row.label else '':<9}{row.text}" for row in rows)
+    return [f"{title_of([block])}:", *lines] if rows else []
+
+
+def rows_of(block: MemberBlock, now: datetime | None, *, details: bool = False) -> list[Row]:
+    """Word a block. Without `now`, it has times in place of ages, so that the text stays true."""
+    words = BlockWording(now, details)
+    rows = []
+    if block.process:
+        rows.append(Row("State", words.process(block.process)))
+    if block.manager:
+        rows.append(Row("Manager", words.manager(block.manager)))
+    rows += (Row("Probe", f"{x.name}: {words.line(x.output)}") for x in block.probes)
+    rows += words.lines("First", block.log.first)
+    rows += words.lines("Latest" if block.log.first else "Log", block.log.latest)
+    if block.changes:
+        rows.append(
+            Row("Changed", words.some(list(map(words.change, block.changes)), MOST_CHANGES))
+        )
+    if block.differences:
+        differences = list(map(difference_text, block.differences))
+        rows.append(Row("Differs", words.some(differences, MOST_DIFFERENCES)))
+    if details and block.command:
+        rows.append(Row("Command", " ".join(block.command)))
+    if details:
+        rows += words.lines("Tail", block.log.longer)
+    return rows
+
+
+def difference_text(difference: UnlikeSetting) -> str:
+    """Word a setting with the member's own value first."""
+    own, others = ("not set" if x is None else x for x in (difference.own, difference.others))
+    return f"{difference.name} is {own} (others: {others})"
+
+
+@dataclass(frozen=True, slots=True)
+class BlockWording:
+    """Words the parts of a block. With `details`, nothing is shortened."""
+
+    now: datetime | None
+    details: bool
+
+    def when(self, at: datetime | None) -> str:
+        """Return an age or a time in brackets, after a space, or nothing if it is not known."""
+        if at is None:
+            return ""
+        return f" ({briefly(self.now - at)} ago)" if self.now else f" ({time_text(at)})"
+
+    def brief(self, text: str) -> str:
+        """Keep both ends of a long line: it begins with the step, and ends with the error."""
+        if self.details or len(text) <= BRIEF:
+            return text
+        return f"{text[: BRIEF // 3]} … {text[-2 * BRIEF // 3 :]}"
+
+    def line(self, line: QuotedLine) -> str:
+        """Word one line with its age."""
+        return self.brief(line.text) + self.when(line.at)
+
+    def lines(self, label: str, lines: Sequence[QuotedLine]) -> Iterator[Row]:
+        """Word several lines. Of those with the same age, only the last one says it."""
+        for number, line in enumerate(lines):
+            ages_after = [self.when(each.at) for each in lines[number + 1 : number + 2]]
+            text = self.brief(line.text) if ages_after == [self.when(line.at)] else self.line(line)
+            yield Row("" if number else label, text)
+
+    def some(self, items: Sequence[str], most: int) -> str:
+        """Join the first items, and count the rest."""
+        if self.details or len(items) <= most:
+            return "; ".join(map(self.brief, items))
+        return "; ".join((*map(self.brief, items[:most]), f"{len(items) - most} more"))
+
+    def process(self, process: ProcessReport) -> str:
+        """Word the state, the last exit and the restarts."""
+        parts = [self.brief(process.state) + self.when(process.since)]
+        if process.exit_code is not None:
+            parts.append(f"exit code {process.exit_code}")
+        if process.signal is not None:
+            parts.append(f"killed by signal {process.signal}")
+        if process.restarts:
+            parts.append(plural(process.restarts, "restart"))
+        return ", ".join(parts)
+
+    def manager(self, manager: ManagerReport) -> str:
+        """Word whether the manager runs, and quote its error."""
+        text = f"{manager.name} {'runs' if manager.runs else f'is {manager.state}'}"
+        if manager.restarts:
+            text += f", {plural(manager.restarts, 'restart')}"
+        return f"{text}. It says: {self.line(manager.error)}" if manager.error else text
+
+    def change(self, change: RecentChange) -> str:
+        """Word one change with its age."""
+        subject = {
+            ChangedPart.BOOT: "the host booted",
+            ChangedPart.IMAGE: f"new container of {change.name}",
+        }
+        return subject.get(change.kind, change.name) + self.when(change.at)

@@ -1,0 +1,80 @@
+"""In an outage, one screen has the effect, the cause or "unknown", the evidence, and the step."""
+
+from dataclasses import replace
+
+from etcdpilot.console.diagnosis import diagnosis_text
+from etcdpilot.console.diagnosis_json import diagnosis_document
+from etcdpilot.diagnosing.member_blocks import member_blocks
+from etcdpilot.model.reports.member_blocks import (
+    LogExcerpt,
+    MemberBlock,
+    ProcessReport,
+    QuotedLine,
+    UnlikeSetting,
+)
+from etcdpilot.workflows.doctor.diagnose import diagnosis_of
+from tests.unit.doctor_evidence import NOW, cluster_evidence
+from tests.unit.pod_evidence import failing, in_pods, pod, reported, waiting
+from tests.unit.start_evidence import LINES, all_down, one_down, seen
+
+
+def failed(number, *lines):
+    """A member whose script says something that no rule knows."""
+    said = QuotedLine(f"vault at 10.0.{number}.1 is sealed", NOW)
+    block = MemberBlock(
+        f"m{number}",
+        ProcessReport("etcd.service is failed", exit_code=3, restarts=5),
+        log=LogExcerpt(latest=(said,), longer=(QuotedLine("an earlier line"), said)),
+        command=("/opt/etcd", "--name", f"m{number}"),
+    )
+    return seen(number, *lines, block=block)
+
+
+def screen(evidence, **options):
+    return diagnosis_text(diagnosis_of(evidence), **options)
+
+
+def probe_failed(kind):
+    event = {"reason": "Unhealthy", "involvedObject": {"uid": "u2"}}
+    return {**event, "message": f"{kind} probe failed: no curl", "lastTimestamp": NOW.isoformat()}
+
+
+def test_an_unknown_fault_is_called_unknown_and_has_its_evidence():
+    said = screen(one_down(failed(2)))
+    parts = ("c1 serves without m2", "The cause is unknown.", "exit code 3, 5 restarts", "sealed")
+    places = [said.index(part) for part in parts]
+    assert places == sorted(places) and said.count("\n") < 24
+    assert "The cause is unknown" not in screen(one_down(failed(2, LINES["CLU-035"])))
+
+
+def test_details_and_json_have_what_the_screen_leaves_out():
+    evidence = one_down(failed(2))
+    for part in ("Does it serve?", "Not checked", "/opt/etcd --name m2", "an earlier line"):
+        assert part in screen(evidence, details=True) and part not in screen(evidence)
+    document = diagnosis_document(diagnosis_of(evidence))
+    assert document["is_cause_unknown"] and document["evidence"][0]["process"]["exit_code"] == 3
+
+
+def test_members_with_the_same_fault_appear_once():
+    said = screen(all_down(*map(failed, (1, 2, 3))))
+    assert said.count("is sealed") == 1 and "Evidence of m1, and likewise m2 and m3" in said
+
+
+def test_a_sound_cluster_has_no_evidence_and_keeps_its_five_questions():
+    assert not member_blocks(cluster_evidence()) and not member_blocks(in_pods())
+    assert "Does it serve?" in screen(cluster_evidence())
+
+
+def test_a_pod_shows_its_end_its_probe_and_what_differs():
+    document = pod(2, waiting("CrashLoopBackOff", exitCode=137), image="other/etcd:3.6")
+    (block,) = member_blocks(failing(reported(document, probe_failed("Liveness"))))
+    assert (block.process.exit_code, block.process.restarts) == (137, 5)
+    assert [(x.name, x.output.text) for x in block.probes] == [("liveness", "no curl")]
+    assert block.differences == (UnlikeSetting("image", "other/etcd:3.6", "bitnami/etcd:3.5"),)
+
+
+def test_the_probe_of_a_working_member_is_shown_only_while_it_fails():
+    evidence = in_pods(reported(pod(2), probe_failed("Liveness"), probe_failed("Startup")))
+    (block,) = member_blocks(evidence)
+    assert [each.name for each in block.probes] == ["liveness"]
+    assert not member_blocks(replace(evidence, now=NOW.replace(hour=13)))

@@ -1,0 +1,88 @@
+"""The evidence of a member is read from its log and its managers without knowing the fault."""
+
+import json
+import time
+from dataclasses import replace
+from datetime import timedelta
+
+from etcdpilot.hosts.script_output import Answers
+from etcdpilot.model.reports.starts import ListedFile
+from etcdpilot.observing.starts.log_excerpts import excerpt_of
+from etcdpilot.observing.starts.manager_views import block_of
+from tests.unit.doctor_evidence import NOW
+from tests.unit.start_evidence import BEGINS, SERVES, fatal, seen
+
+USUAL = '{"level":"warn","msg":"a remark at every start"}'
+
+
+def excerpt(*lines):
+    return excerpt_of((line, NOW + timedelta(seconds=n)) for n, line in enumerate(lines))
+
+
+def texts(lines):
+    return [line.text for line in lines]
+
+
+def journal(*messages, at=None):
+    stamp = str(int((at or time.time()) * 1e6))
+    return "\n".join(json.dumps({"MESSAGE": x, "__REALTIME_TIMESTAMP": stamp}) for x in messages)
+
+
+def block(start=None, **said):
+    pairs = ((word.replace("_", "-"), value) for word, value in said.items())
+    return block_of(Answers(pairs), start or seen(2))
+
+
+def test_the_first_failure_is_shown_beside_the_latest_one_and_repetitions_are_not():
+    loop = (BEGINS, USUAL, fatal("lock 17 is held", "later")) * 20
+    log = excerpt(BEGINS, USUAL, SERVES, fatal("the disk sings", "sooner"), *loop)
+    assert texts(log.first) == ["sooner: the disk sings"]
+    assert texts(log.latest) == ["later: lock 17 is held"]
+    assert log.served_at < log.failing_since < log.latest[0].at
+
+
+def test_a_failure_before_the_member_last_served_is_over():
+    log = excerpt(BEGINS, fatal("long ago"), BEGINS, SERVES)
+    assert not log.first and not log.latest
+
+
+def test_neither_a_stack_nor_the_list_of_options_hides_the_error():
+    stack = ("goroutine 1 [running]:", *("main.run(0x1)", "\tmain.go:7 +0x1d") * 30)
+    assert texts(excerpt(BEGINS, "panic: odd", *stack).latest) == ["panic: odd"]
+    usage = ("Usage:", *(f"etcd --option-{'x' * n}" for n in range(30)))
+    assert texts(excerpt("no such thing: -z", *usage).latest) == ["no such thing: -z"]
+
+
+def test_a_request_of_a_client_is_never_quoted():
+    slow = '{"level":"warn","msg":"apply request took too long","request":"put:<key:\\"hush\\">"}'
+    assert "hush" not in repr(excerpt(BEGINS, slow, fatal("odd")))
+
+
+def test_a_kubelet_that_does_not_run_is_quoted():
+    start = seen(2)
+    start = replace(start, location=replace(start.location, manager_unit="kubelet"))
+    state = "Id=kubelet.service\nLoadState=loaded\nActiveState=activating\nNRestarts=40"
+    log = journal('E0301 10:00:00.1 7 run.go:74] "command failed" err="swap is on"')
+    manager = block(start, manager=state, manager_log=log).manager
+    assert (manager.name, manager.runs, manager.state) == ("kubelet", False, "crash-looping")
+    assert "swap is on" in manager.error.text
+
+
+def test_a_container_has_its_exit_code_its_restarts_and_its_command():
+    state = {"Status": "exited", "ExitCode": 137, "OOMKilled": True}
+    container = {"Name": "/db", "State": state, "RestartCount": 4, "Path": "etcd", "Args": ["-h"]}
+    found = block(container=json.dumps([container]))
+    assert found.process.state == "container db is exited, out of memory"
+    assert (found.process.exit_code, found.process.restarts) == (137, 4)
+    assert found.command == ("etcd", "-h")
+
+
+def test_only_changes_since_the_last_start_that_worked_are_shown():
+    now = time.time()
+    files = [
+        ListedFile(path, 1, 0, "root", mode, now - age)
+        for path, mode, age in (("/etc/old", 0o100644, 900), ("/bin/etcd", 0o100755, 60))
+    ]
+    log = f"{journal(BEGINS, SERVES, at=now - 600)}\n{journal(BEGINS, fatal('odd'))}"
+    found = block(seen(2, used_files=tuple(files)), journal=log, boot=str(int(now - 30)))
+    assert [(x.kind, x.name) for x in found.changes] == [("boot", ""), ("binary", "/bin/etcd")]
