@@ -73,6 +73,7 @@ class LogSummary:
         self._since = since
         self._now = datetime.now(UTC)
         self._is_continued = False
+        self._has_faulted = False
         self._variants: dict[str, dict[str, MessageTally]] = {}
         self._tallies: list[MessageTally] = []
         self._context = LineContext()
@@ -130,6 +131,8 @@ class LogSummary:
             and BYSTANDER.search(line, 0, 200)
             and not (record.form or ABOUT_ETCD.search(record.words))
         )
+        if self._is_fault_in_database(record.words):
+            self._note(Match(entries()["page-fault"], (), is_fallback=True), record, envelope)
         if not self.is_message and (is_rest or is_stack or is_bystander):
             return
         match = self._match(record)
@@ -137,6 +140,13 @@ class LogSummary:
         is_indented = not record.form and (envelope.text if envelope.time else line)[:1].isspace()
         if match and not (is_indented and match.entry.kind in SAYS_LITTLE):
             self._note(match, record, envelope)
+
+    def _is_fault_in_database(self, words: str) -> bool:
+        """Tell whether this frame of a stack is of bbolt, and the one that has got a signal."""
+        if not words.endswith(")"):  # such as the file of a frame
+            return False
+        has_faulted, self._has_faulted = self._has_faulted, words.startswith("runtime.sigpanic(")
+        return has_faulted and "/bbolt" in words
 
     def _match(self, record: LogRecord) -> Match | None:
         is_etcds = record.form in OWN_FORMATS or SYSTEMD.match(record.words)
@@ -255,6 +265,8 @@ def is_about_another(match: Match, record: LogRecord) -> bool:
     """Tell whether a neighbour reports a common error, such as a missing file, and not of etcd."""
     if match.entry.id == "out-of-memory" and (victim := VICTIM.search(record.words)):
         return not victim[1].startswith(("etcd", "k3s", "milvus"))
+    if match.entry.id == "expired" and " is before " in record.words:
+        return False  # a clock that is behind concerns every program of its host
     if match.entry.cure == "no-answer" and OTHER_PORT.search(record.words):
         return match.is_fallback
     is_neighbours = record.form in NEIGHBOURS_FORMATS or OTHER_SERVICE.search(record.words)

@@ -16,6 +16,7 @@ from etcdpilot.model.code_names import (
     DIFFERENT_DATA,
     DIFFERENT_REVISIONS,
     EMPTY_CONTAINER,
+    KEYS_DELETED,
     NEXT_START_LOSES_DATA,
     OLD_MEMBERS_RETURNED,
     SPLIT_BRAIN,
@@ -298,6 +299,8 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
         if errors[0].rule == BEHIND_BACKUP:
             return HealthAnswer.no("it lacks writes that its own backup has", errors)
         return HealthAnswer.no("it lacks the writes of older data on its hosts", errors)
+    if deletions := [fault for fault in faults if fault.rule == KEYS_DELETED]:
+        return HealthAnswer.no("nearly all keys were deleted", deletions)
     if faults:
         return HealthAnswer.in_doubt("it lacks the writes of a backup that may be its own")
     if any(finding.rule in OF_HISTORIES and finding.severity.is_bad for finding in findings):

@@ -22,6 +22,7 @@ from etcdpilot.model.code_names import (
     HOST_BACKUP_FAILED,
     HOST_PREFIX,
     INTERRUPTED_CHANGE,
+    KEYS_DELETED,
     LEADER_HAS_SLOWEST_DISK,
     LEAKED_WATCHERS,
     MEMBER_DOWN,
@@ -91,7 +92,8 @@ CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("upkeep run 
 
 def doctor_result(diagnosis: Diagnosis) -> TaskResult:
     """Make the result of the task `doctor`. Only errors fail it."""
-    findings = [as_problem(each, diagnosis) for each in diagnosis.findings]
+    own = (each for each in diagnosis.findings if each.rule != KEYS_DELETED)  # the backup's problem
+    findings = [as_problem(each, diagnosis) for each in own]
     errors = [each for each in findings if each.severity.is_bad]
     warnings = [each for each in findings if each.severity is Severity.WARNING]
     if errors:

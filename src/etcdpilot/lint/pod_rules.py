@@ -12,6 +12,8 @@ from etcdpilot.lint.manifests import child, place_of, scalar
 from etcdpilot.lint.settings import EtcdStart, SettingSource
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
+from etcdpilot.model.etcd.releases import KNOWN_BAD, without_flaws
+from etcdpilot.model.findings import Severity
 from etcdpilot.model.spec import bitnami
 
 OFFICIAL_IMAGE = re.compile(r"(?:coreos|etcd-development)/etcd\b")  # sets no data directory
@@ -19,6 +21,8 @@ KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
 
 
 def pod_findings(texts: Texts) -> Iterator[LintFinding]:
+    for start in texts.starts:
+        yield from harmful_release(start)
     for start, container in texts.containers:
         yield from liveness(start.fragment, container.node)
         if not start.fragment.document.is_template:
@@ -27,6 +31,18 @@ def pod_findings(texts: Texts) -> Iterator[LintFinding]:
     for start, run in texts.runs:
         if run.mounts and not run.files and not start.fragment.document.is_template:
             yield from unmounted_data(start, run.image, run.mounts, start.place)
+
+
+def harmful_release(start: EtcdStart) -> Iterator[LintFinding]:
+    """Report the image of a release that etcdpilot itself refuses to install."""
+    release = start.release
+    for flaw in KNOWN_BAD:
+        if release and flaw.touches(release):
+            remedy = f"Use an image of etcd {without_flaws(release)} or newer."
+            what = f"has etcd {release}, with a known bug: {flaw.what}"
+            yield LintFinding(
+                "VER-001", start.place, "the image", what, "", remedy, severity=Severity.WARNING
+            )
 
 
 def liveness(fragment: Fragment, container: Node) -> Iterator[LintFinding]:

@@ -97,7 +97,9 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         what = f"is not valid before {time_text(leaf.not_before)}"
         why = f"The clock shows {time_text(now)}, so every handshake is refused."
         cure = "Correct the clock. If it is right, issue the certificate again"
-        yield use.blocker("TLS-001", what, why, issue_again(use.issuer, cure))
+        has_early_authority = any(now < each.not_before for each in (use.chain or ())[1:])
+        if not has_early_authority:  # otherwise a new certificate would not help
+            yield use.blocker("TLS-001", what, why, issue_again(use.issuer, cure))
     elif is_fresh(leaf, now, needs_person=use.needs_person):
         return  # also of a short life: it is not time to renew it yet
     elif severity := _urgency(leaf.not_after - now):
@@ -242,7 +244,9 @@ def _link(
             "Members and clients reject it.",
             issue_again(use.issuer, "Issue it again with a CA certificate"),
         )
-    if issuer.not_after < now <= signed.not_after:
+    if now < issuer.not_before:
+        yield early_authority("TLS-001", f"has a CA, {name}, that ", issuer, use, now)
+    elif issuer.not_after < now <= signed.not_after:
         why = f"{name} expired on {time_text(issuer.not_after)}, so all certificates that it signed are rejected."
         remedy = replace_authority(use.issuer, expired=True)
         expired = use.blocker("TLS-001", "has an expired CA", why, remedy)
@@ -278,6 +282,19 @@ def subject(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> I
         # Our own gRPC library uses BoringSSL, which rejects it as OpenSSL does.
         stops=use.purpose is Purpose.SERVER and not told_apart,
     )
+
+
+def early_authority(
+    rule: str, subject: str, authority: CertificateFacts, use: CertificateContext, now: datetime
+) -> Finding:
+    """Report a CA that is not valid yet. `subject` leads to it from the certificate in `use`."""
+    what = f"{subject}is not valid before {time_text(authority.not_before)}"
+    why = f"The clock shows {time_text(now)}, so all certificates that the CA has signed are rejected."
+    remedy = (
+        "Correct the clock. If it is right, wait until that time: nothing else is needed. A new CA "
+        "needs new certificates, and takes effect only when a member restarts."
+    )
+    return use.blocker(rule, what, why, remedy)
 
 
 def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Iterator[Finding]:
@@ -328,7 +345,9 @@ def authority_lifetime(
     it restarts all members several times. Others, like cert-manager, renew in the last third."""
     days = authority.days_left(now)
     remedy = replace_authority(use.issuer, expired=days < 0)
-    if days < 0:
+    if now < authority.not_before:
+        yield early_authority("TLS-002", "", authority, use, now)
+    elif days < 0:
         why = "All certificates that it signed are rejected."
         expired = use.blocker("TLS-002", end_text(authority.not_after, now), why, remedy)
         yield replace(expired, severity=Severity.CRITICAL)

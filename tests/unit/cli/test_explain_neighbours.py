@@ -294,3 +294,27 @@ def test_elections_count_only_if_no_restart_explains_them():
     start, elected = "starting an etcd server", "1a elected leader 2b at term 4"
     assert explain(*[zap("info", elected)] * 3)[1]
     assert explain(*[zap("info", start), zap("info", elected)] * 3) == (0, [])
+
+
+BEGUN = zap("info", "created temporary db file", path="a.db.part")
+EARLY = "x509: certificate has expired or is not yet valid: current time 08:00 is before 10:00"
+
+
+@pytest.mark.parametrize(
+    ("first", "lines"),
+    [
+        (
+            "refused-locally",
+            [f"rpc error: code = Canceled desc = latest balancer error: {REFUSED}"],
+        ),
+        ("expired", [f'{K3S}error msg="Get https://127.0.0.1:9345/cacerts: {EARLY}"']),
+        ("snapshot-begun", [BEGUN]),
+        ("page-fault", ["runtime.sigpanic()", "\ts.go:3 +0x2", "go.etcd.io/bbolt.(*DB).page(...)"]),
+    ],
+)
+def test_a_fault_is_found_beside_harmless_words_and_in_a_bare_stack(first, lines):
+    assert ids(*lines)[0] == first
+
+
+def test_a_snapshot_that_goes_on_is_no_fault():
+    assert "snapshot-begun" not in ids(BEGUN, zap("info", "fetching snapshot"))

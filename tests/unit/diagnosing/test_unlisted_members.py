@@ -11,8 +11,17 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.observing.members.evidence import matched_with_entries
-from tests.unit.doctor_evidence import CLUSTER_ID, NO_LEADER, NOW, entry, member, with_signs
+from etcdpilot.observing.members.evidence import matched_with_entries, with_late_answers
+from tests.unit.doctor_evidence import (
+    CLUSTER_ID,
+    NO_LEADER,
+    NOW,
+    cluster_evidence,
+    dead,
+    entry,
+    member,
+    with_signs,
+)
 
 
 def server(number, *, lists, leader, revision=5000):
@@ -58,3 +67,15 @@ def test_only_a_member_that_was_left_behind_is_told_to_stop(unlisted, advice):
     findings = findings_about([server(1, lists=[1, 2], leader=0), unlisted])
     (finding,) = (each for each in findings if each.rule == "CLU-009")
     assert str(finding.remedy).startswith(advice)
+
+
+def test_the_endpoint_of_a_member_that_has_not_started_is_not_outdated():
+    awaited = dead(4, entry=entry(4, name="", client_urls=()))
+    found = diagnose(cluster_evidence(awaited, dead(4, entry=None)))
+    assert "CLU-023" not in [each.rule for each in found]
+
+
+def test_an_endpoint_that_answers_at_its_second_chance_is_matched_with_its_entry():
+    awaited = dead(4, entry=entry(4, name="", client_urls=()))
+    (matched,) = with_late_answers([awaited, member(4, entry=None)])
+    assert matched.answers and matched.entry == awaited.entry

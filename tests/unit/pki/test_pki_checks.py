@@ -313,3 +313,12 @@ def test_a_file_of_unknown_origin_is_only_renewed_by_etcdpilot_if_that_has_issue
     use = CertificateContext("server.crt", IssuedBy.UNKNOWN)
     (finding,) = check_certificate(LEAF, use, LEAF.not_after + timedelta(days=1))
     assert finding.remedy == "Issue it again. If etcdpilot has issued it: etcdpilot pki renew"
+
+
+def test_a_ca_that_is_not_valid_yet_is_the_fault_and_not_its_certificates():
+    early = replace(AUTHORITY, not_before=NOW + timedelta(hours=5))
+    for leaf in (LEAF, replace(LEAF, not_before=early.not_before)):
+        (finding,) = check_certificate(leaf, replace(SERVER, chain=(leaf, early)), NOW)
+        assert "CA" in finding.what and "not valid before" in finding.what
+    (finding,) = check_authority(early, "ca.crt", IssuedBy.ETCDPILOT, NOW)
+    assert finding.rule == "TLS-002" and finding.severity.is_bad

@@ -218,7 +218,7 @@ class MemberProber:
         members = await asyncio.gather(
             *(with_handshake(member, endpoints, connection) for member in members)
         )
-        members = await self.with_second_chances(members, endpoints)
+        members = with_late_answers(await self.with_second_chances(members, endpoints))
         if isinstance(entries, Known):
             entries, members = await self.with_true_roles(entries.value, members, endpoints)
         members = [with_own_signs(member) for member in members]
@@ -458,6 +458,26 @@ def matched_with_entries(
             url = entry.client_urls[0] if entry.client_urls else ""
             by_id[entry.id] = MemberEvidence(names[entry.id], url, entry)
     return [*sorted(by_id.values(), key=lambda member: member.name), *others]
+
+
+def with_late_answers(members: Sequence[MemberEvidence]) -> list[MemberEvidence]:
+    """Match the endpoints that have answered only at their second chance with their entries.
+
+    A member that is just starting has not published its URL, so only its ID tells whose it is.
+    """
+    late: dict[int, MemberEvidence] = {}
+    silent_ids = {member.entry.id for member in members if member.entry and not member.answers}
+    for member in members:
+        status = member.status.value if isinstance(member.status, Known) else None
+        if member.entry is None and status and status.member_id in silent_ids:
+            late.setdefault(status.member_id, member)
+    matched = []
+    for member in members:
+        if member.entry and member.entry.id in late:
+            matched.append(replace(late[member.entry.id], name=member.name, entry=member.entry))
+        elif all(member is not each for each in late.values()):
+            matched.append(member)
+    return matched
 
 
 def entry_of(

@@ -54,3 +54,8 @@ def test_the_environment_file_of_docker_run_is_named_until_it_is_passed(tmp_path
     assert "member.env was not read" in run(str(script)).output
     said = run(str(script), str(variables)).output
     assert "8GB" in said and "not read" not in said
+
+
+def test_the_image_of_a_release_that_loses_data_is_reported():
+    text = f"{SERVICE}command: etcd --name a\n".replace("3.5.16", "3.5.0")
+    assert [each.rule for each in found_in(text, "compose.yml")] == ["VER-001"]
