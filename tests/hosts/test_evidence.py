@@ -70,3 +70,8 @@ def test_a_supervisord_that_cannot_start_is_quoted(three_hosts, tmp_path):
 
     said = doctor(site)
     assert "supervisord is not running" in said and "/var/log/gone" in said
+    assert "systemctl restart supervisor.service" in said and "supervisorctl" not in said
+
+    host.run("rm /etc/supervisor/conf.d/app.conf; systemctl reset-failed")
+    host.run("systemctl restart supervisor.service")
+    until(lambda: site.run("doctor", *selecting(site.hosts), code=None).returncode == 0, 30)

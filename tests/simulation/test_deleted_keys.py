@@ -37,3 +37,39 @@ def test_the_backup_outlasts_a_new_machine_and_an_undone_acceptance(begin):
     must(user, "upkeep accept BAK-031")
     back_up(user)
     assert not list(site.home.rglob(f"{full}*"))
+
+
+def emptied(user):
+    """Return the backup that has the keys, after the next one has lacked them."""
+    world = user.site.world
+    for key in KEYS:
+        world.write(world.leader, key)
+    full = max(back_up(user))
+    world.leader.data.store = world.leader.store.delete(KEYS)
+    back_up(user)
+    return full
+
+
+def test_the_warning_ends_when_the_keys_are_back_and_not_with_as_many_others(begin):
+    user = begin()
+    world = user.site.world
+    emptied(user)
+    for key in KEYS:
+        world.write(world.leader, b"/other" + key)
+    back_up(user)
+    assert "NO: the deleted keys only from an older backup" in must(user, "doctor")
+    for key in KEYS:
+        world.write(world.leader, key)
+    back_up(user)
+    assert "BAK-031" not in must(user, "doctor") + must(user, "upkeep status")
+
+
+def test_a_queue_that_drains_is_accepted_once(begin):
+    user = begin()
+    emptied(user)
+    must(user, "upkeep accept BAK-031 --always")
+    emptied(user)
+    assert "BAK-031" not in must(user, "doctor")
+    must(user, "upkeep accept BAK-031 --undo")
+    emptied(user)
+    assert "BAK-031" in must(user, "doctor")

@@ -162,3 +162,26 @@ def test_hosts_that_take_no_files_stop_no_other_renewal(begin):
     report = json.loads(user.site.run(("pki", "status", "-o", "json")).text)
     ending = {each["place"] for each in report["certificates"] if each["days_left"] < 30}
     assert ending == {"etcd-0", f"patroni on {PATRONI_HOST}"}
+
+
+def test_a_former_certificate_is_no_error_beside_a_later_one_of_the_same_client(begin):
+    user = begin()
+    issue(user, "billing")
+    wait(user, 250)
+    must(user, UPKEEP)
+    assert "pki forget billing" in must(user, f"pki client billing --out {user.site.home / 'new'}")
+    wait(user, 105)
+    assert [each["severity"] for each in findings(user)] == ["warning"]
+
+
+def test_the_certificate_of_a_removed_user_is_no_longer_watched(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["auth"] = {"enabled": True, "users": [{"name": "billing"}, {"name": "shop"}]}
+    must(user, "apply")
+    for name in ("billing", "shop"):
+        issue(user, name)
+    with user.site.editing() as document:
+        del document["auth"]["users"][0]
+    must(user, "apply")
+    assert [each["path"].rpartition("/")[2] for each in rows(user)] == ["shop.crt"]

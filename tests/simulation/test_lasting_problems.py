@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import suppress
 
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.maintenance import Task
 from etcdpilot.workflows.upkeep import maintenance
 from lab.generators.simulate.actions import edit, fault
@@ -60,3 +61,47 @@ def test_a_task_that_kills_the_run_comes_last_in_the_next_one(begin, monkeypatch
         with suppress(asyncio.CancelledError):
             user.type(f"{DOCTOR} --only backup")
     assert {"CLU-004 etcd-1", "unchecked backup"} <= open_problems(user).keys()
+
+
+def test_doctor_shows_a_failed_drill_until_one_has_passed(begin, monkeypatch):
+    async def failing(_):
+        raise ClusterFailed("The restored member did not start.")
+
+    user = begin(tls="off")
+    must(user, "backup save")
+    monkeypatch.setitem(maintenance.WORK, Task.TEST_RESTORE, failing)
+    must(user, "upkeep run --only test-restore", 1)
+    said = must(user, "doctor", 1)
+    assert "did not start" in said and "NO: the last test of its backups has failed" in said
+    must(user, DOCTOR, 1)
+    assert not any("TOOL-025" in key for key in open_problems(user))
+
+    async def passing(_):
+        return maintenance.done(Task.TEST_RESTORE, "restored")
+
+    monkeypatch.setitem(maintenance.WORK, Task.TEST_RESTORE, passing)
+    must(user, "upkeep run --only test-restore")
+    assert "TOOL-025" not in must(user, "doctor")
+
+
+def test_a_forgotten_rotation_becomes_a_warning(begin):
+    user = begin()
+    must(user, "pki rotate-ca --until trusted --yes")
+    assert "The CA rotation is not finished" in must(user, "doctor")
+    must(user, DOCTOR)
+    assert "TOOL-009 cluster rotation" not in open_problems(user)
+    wait(user, 4)
+    must(user, DOCTOR)
+    assert "TOOL-009 cluster rotation" in open_problems(user)
+
+
+def test_a_planned_stop_is_an_error_only_after_some_hours_or_without_a_quorum(begin):
+    user = begin(tls="off")
+    must(user, "member stop etcd-0")
+    must(user, "upkeep run --only certificates --only repair --only compare --only doctor")
+    wait(user, 0.25)
+    assert "CLU-060" in must(user, DOCTOR, 1)
+    must(user, "member start etcd-0")
+    must(user, "member stop etcd-0")
+    fault(user, "stop", 1)
+    assert "CLU-060" in must(user, DOCTOR, 1)

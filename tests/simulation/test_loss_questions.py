@@ -114,7 +114,7 @@ def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkey
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
     user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
     text = user.type("restore latest").text
-    parts = ["is restored and verified", "Writes were given up", "Still to do", "backup save"]
+    parts = ["is restored and verified", "The replaced data is kept", "Still to do", "backup save"]
     assert re.findall("|".join(parts), text) == parts, text
 
 

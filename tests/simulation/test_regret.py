@@ -63,8 +63,8 @@ def test_a_repair_that_ends_before_its_summary_leaves_the_way_back_to_the_next(s
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
     _, second, third = run.transcript.split("$ etcdpilot repair")[1:4]
     assert "Nothing needs a repair" in second
-    assert "Writes were given up" in second
-    assert "Writes were given up" not in third
+    assert "The replaced data is kept" in second
+    assert "The replaced data is kept" not in third
 
 
 def test_the_volumes_of_nodes_that_were_not_lost_get_a_way_back(site):

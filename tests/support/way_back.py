@@ -4,7 +4,7 @@ import re
 import shlex
 from typing import NamedTuple
 
-HEADING = "Writes were given up."
+HEADING = "The replaced data is kept in"
 WITH_LOSS = ("--yes", "--accept-data-loss")  # the answers to the questions of `repair`
 
 

@@ -15,6 +15,7 @@ from lab.generators.broken.disturbed import summary as disturbed_summary
 from lab.generators.broken.disturbed.disturbances import EFFECTS, PROBES
 from lab.generators.broken.disturbed.faults import IN_CONTAINERS, ON_HOSTS
 from lab.generators.broken.disturbed.judge import judged
+from lab.generators.broken.evidence import evidence_verdict
 from lab.generators.broken.installation import DIRECTORIES, LAYOUTS, RELEASES, ROUTES, Design
 from lab.generators.broken.jobs import draw, new_records
 from lab.generators.broken.summary import Record, has_passed, lines_of, summary
@@ -57,6 +58,11 @@ def parser() -> ArgumentParser:
         default=0,
         metavar="N",
         help="in N cases, kill `repair` once in its changes, and repeat it",
+    )
+    add(
+        "--without-rules",
+        action="store_true",
+        help="also judge the evidence that doctor shows without its catalogue and its rules",
     )
     add("--show", action="store_true", help="print the whole output of doctor and repair")
     add("--run", metavar="SCRIPT", help="run this on each host at the end, and print its output")
@@ -174,4 +180,6 @@ def judged_again(file: Path) -> Iterator[Record]:
             continue
         judge = container_trial.verdict if mode["containers"] else verdict
         verdicts = {name: judge(case, old["findings"]) for name, old in record["doctor"].items()}
+        if "evidence" in record:
+            record["evidence"] = evidence_verdict(case, record["evidence"]["screen"])
         yield record | {"doctor": verdicts}

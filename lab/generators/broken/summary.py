@@ -11,6 +11,7 @@ from lab.generators.broken.repairs import EXPLAINED, HEALED, LOST, PLANTED_LOSS,
 Record = dict[str, Any]
 LEAST_NAMED, LEAST_HEALED = 0.9, 0.85  # healed: after the answers
 LEAST_HEALED_CONTAINERS = 0.8
+LEAST_SHOWN = 0.85  # without rules
 
 
 def lines_of(record: Record) -> Iterator[str]:
@@ -22,6 +23,8 @@ def lines_of(record: Record) -> Iterator[str]:
         if record["state"] == "sound" and verdict["errors"]:
             yield f"    FALSE ALARM: {first[:240]}"
         yield from (f"    HARM: {each}" for each in verdict["harms"])
+    if record["state"] == "broken" and "evidence" in record:
+        yield f"    without rules: {'shown' if record['evidence']['shown'] else 'NOT SHOWN'}"
     yield from (f"    OVERLOOKED: {each}" for each in record.get("overlooked", ()))
     if circle := circle_of(record):
         yield f"    CIRCLE: {circle}"
@@ -52,6 +55,8 @@ def summary(records: list[Record]) -> Iterator[str]:
         yield f"  of those with one mistake: {share(single)}"
         yield f"  seeds with harmful advice: {harmful(records, program)}"
         yield f"  sound seeds with an error: {false_alarms(records, program)}"
+    if shown := shown_without_rules(broken):
+        yield f"\nwithout rules, the evidence shows a mistake: {share(shown)}"
     if not any(each.get("containers") for each in records):
         circles = [each["seed"] for each in records if circle_of(each)]
         yield f"\nseeds with advice that leads back to a failed command: {circles}"
@@ -76,6 +81,9 @@ def has_passed(records: list[Record]) -> bool:
     broken = with_state(records, "broken")
     if any(each.get("overlooked") or circle_of(each) for each in records):
         return False
+    shown = shown_without_rules(broken)
+    if sum(shown) < LEAST_SHOWN * len(shown):
+        return False
     for program in programs_in(records)[:1]:
         if harmful(records, program) or false_alarms(records, program):
             return False
@@ -92,6 +100,10 @@ def has_passed(records: list[Record]) -> bool:
     return set(outcomes) <= {HEALED, EXPLAINED, PLANTED_LOSS} and not with_state(
         records, "not built"
     )
+
+
+def shown_without_rules(broken: list[Record]) -> list[bool]:
+    return [each["evidence"]["shown"] for each in broken if "evidence" in each]
 
 
 def programs_in(records: list[Record]) -> list[str]:

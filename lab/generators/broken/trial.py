@@ -8,6 +8,7 @@ from typing import Any
 from lab.generators.broken import episodes, stage
 from lab.generators.broken.cases import Case
 from lab.generators.broken.client import Client, Health
+from lab.generators.broken.evidence import evidence_verdict, screen_without_rules
 from lab.generators.broken.harms import harms_of
 from lab.generators.broken.installation import NOBODY
 from lab.generators.broken.judge import Finding, is_error, names_a_mistake
@@ -36,6 +37,9 @@ def examine(
         if "findings" not in programs[0].last:
             refusal = "".join(programs[0].run("doctor")[1:])
             record["circle"] = programs[0].circle_from(refusal, "doctor")
+        if asked.without_rules and health.problem:
+            screen = screen_without_rules(lab, [each.ssh_address for each in case.sound])
+            record["evidence"] = evidence_verdict(case, screen)
         health = client.health(case.sound)  # it may only have been slow
     else:
         record["overlooked"] = list(episodes.oversights_of_episode(programs[0], client))

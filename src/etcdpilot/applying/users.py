@@ -32,6 +32,7 @@ from etcdpilot.model.steps.user_steps import (
     UserStep,
 )
 from etcdpilot.rendering.consumer_commands import stopped_command
+from etcdpilot.state.clients import forget_clients, issued_clients
 from etcdpilot.state.records import LOGINS
 from etcdpilot.state.users import (
     NO_PASSWORD,
@@ -194,6 +195,10 @@ async def create_again(user: UserSpec, password: str, auth: Auth) -> None:
 async def remove_user(step: RemoveUser, context: StepContext) -> None:
     if step.user in await administrators(context):
         await take_back_root(step.user, context)
+    if context.wanted.auth and context.wanted.auth.enabled:
+        # Their access ends, so nobody has to renew them. A repeated run would not come here again.
+        retired = (x for x in issued_clients(context.state) if x.common_name == step.user)
+        forget_clients(context.state, frozenset(each.fingerprint for each in retired))
     await unless_gone(auth_of(context).delete_user(step.user))
     note_login(context.state, step.user, "")
 

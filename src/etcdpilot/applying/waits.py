@@ -91,7 +91,7 @@ async def waits_for_answers(
                     known_since = now
                 yield waiting_for(names, silent, finder.causes, observed)
             if known_since is not None and now - known_since >= finder.patience:
-                raise did_not_start(finder.causes, finder.todos, context)
+                raise await did_not_start(finder.causes, finder.todos, context)
             overdue = now - began - context.wanted.abilities.start_seconds
             if overdue > 0 and data_seconds is None:
                 data_seconds = await time_for_data(context, *silent)
@@ -100,7 +100,7 @@ async def waits_for_answers(
                 causes = {
                     name: finder.causes.get(name) or reason(observed, name) for name in silent
                 }
-                raise did_not_start(causes, finder.todos, context)
+                raise await did_not_start(causes, finder.todos, context)
             await context.clock.sleep(pause)
             pause = min(pause * 1.3, LONGEST_PAUSE)
 
@@ -255,7 +255,7 @@ def reason(observed: EtcdObservation, name: str) -> str:
     return status.why
 
 
-def did_not_start(
+async def did_not_start(
     causes: dict[str, str], todos: Iterable[Advice], context: StepContext
 ) -> ClusterFailed:
     """Build the error for members that did not start, with their causes and what to do."""
@@ -266,15 +266,34 @@ def did_not_start(
     )
     if len(leaving) == len(causes):
         todos = ["etcdpilot changes no member that leaves, so correct this where it runs."]
+    lines = [f"{name}: {why}." for name, why in causes.items()]
+    if not context.recorded.formed:
+        lines += await last_lines(tuple(causes), context)
     return ClusterFailed(
         f"{', '.join(causes)} did not start in time.",
-        why="\n".join(f"{name}: {why}." for name, why in causes.items()),
+        why="\n".join(lines),
         remedy=Remedy(
             *dict.fromkeys(todos),
             "Solve this, then run the same command again to continue.",
             without_them if leaving else "",
         ),
     ).with_facts(not_started=list(causes))
+
+
+async def last_lines(names: tuple[str, ...], context: StepContext) -> list[str]:
+    """Quote the logs of these members, once for those that say the same."""
+    from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines
+    from etcdpilot.observing.starts.log_excerpts import excerpt_of
+
+    async def block_of(name: str) -> MemberBlock:
+        try:
+            host = await context.driver(name).inspect(log=True)
+        except HostFailed:
+            return MemberBlock(name)
+        return MemberBlock(name, log=excerpt_of((line, None) for line in host.service.log_tail))
+
+    groups = alike_blocks(await gather_all(*map(block_of, names)))
+    return [line for alike in groups for line in block_lines(alike[0], None, alike[1:])]
 
 
 def require_one_cluster(

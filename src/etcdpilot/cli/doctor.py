@@ -69,7 +69,7 @@ def doctor(
             f"--watch and {'--deep' if deep else '--compare-data'} cannot be combined.",
             why="Each check would read all keys from every member.",
         )
-    diagnose = find_diagnosis(call, compare_data=compare_data, deep=deep)
+    diagnose = find_diagnosis(call, compare_data=compare_data, deep=deep, with_problems=True)
     if watch:
         asyncio.run(texts.watch(diagnose, as_json=call.wants_json, details=details))
     diagnosis = asyncio.run(diagnose(None))

@@ -121,6 +121,10 @@ def import_(call: Invocation, source: str) -> None:
 
     chosen = call.select_cluster()
     before = import_from(chosen, source, passphrase)
+    if chosen.wanted.backup:
+        from etcdpilot.workflows.backup.backups import note_newest_stored
+
+        asyncio.run(note_newest_stored(chosen.wanted, chosen.state))
     if before is not None:
         click.echo(f"The earlier files are in {before}.", err=True)
     call.print_result(

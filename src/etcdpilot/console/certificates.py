@@ -66,15 +66,8 @@ def report_text(report: CertificateReport) -> str:
 
 
 def next_phase(phase: RotationPhase) -> Remedy:
-    match phase:
-        case RotationPhase.TRUSTING:
-            return "  Once your clients have the new ca.crt:\n      " + Command("pki rotate-ca")
-        case RotationPhase.ISSUING:
-            return "  Once your clients have new certificates:\n      " + Command("pki rotate-ca")
-        case RotationPhase.RESCUING:
-            return "  To finish it:\n      " + Command("pki rescue")
-        case _:
-            return "  To finish it:\n      " + Command("pki rotate-ca")
+    verb = "pki rescue" if phase is RotationPhase.RESCUING else "pki rotate-ca"
+    return f"  {phase.condition}\n      " + Command(verb)
 
 
 def cells(row: CertificateRow, now: datetime) -> tuple[str, ...]:

@@ -83,20 +83,28 @@ async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Healt
 
 
 def find_diagnosis(
-    call: Invocation, *, compare_data: bool = False, deep: bool = False, by_timer: bool = False
+    call: Invocation,
+    *,
+    compare_data: bool = False,
+    deep: bool = False,
+    by_timer: bool = False,
+    with_problems: bool = False,
 ) -> Look:
     """Return the function that examines the cluster and its timer. The password is asked for once,
-    even with --watch."""
+    even with --watch. `with_problems` adds what earlier runs of the maintenance have left open."""
     chosen = call.choose_cluster()
     look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
     described = described_by_file(chosen)
     if described is None:
         return look
     from etcdpilot.workflows.doctor.timers import with_timer_findings
+    from etcdpilot.workflows.upkeep.current_problems import with_open_problems
 
     async def with_timer(earlier: Diagnosis | None) -> Diagnosis:
         diagnosis = await look(earlier)
-        return with_timer_findings(diagnosis, described.wanted, described.state, by_timer=by_timer)
+        wanted, root = described.wanted, described.state
+        diagnosis = with_timer_findings(diagnosis, wanted, root, by_timer=by_timer)
+        return with_open_problems(diagnosis, root) if with_problems else diagnosis
 
     return with_timer
 

@@ -321,9 +321,10 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         has_engine,
         is_of_stranger,
         one_of_each_cluster,
+        without_rivals,
     )
 
-    members = find_own_members()
+    members = without_rivals(find_own_members())
     found = one_of_each_cluster(members)
     is_clear = len(found) == 1 and not is_of_stranger(found[0])
     access = access_to(found[0]) if is_clear else None

@@ -78,14 +78,16 @@ def has_finding(evidence: ClusterEvidence, rule: str, member: str) -> bool:
     return any(each.rule == rule and each.where == member for each in evidence.findings)
 
 
-def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> Advice | Fix:
+def setting(
+    evidence: ClusterEvidence, members: tuple[str, ...], option: str, value: str
+) -> Advice | Fix:
     if evidence.managed:
         return DRIFT.fix_in_steps(
             f"Set `{option}: {value}` under etcd.options in the cluster file, then run"
         )
-    if edits := restart_with({option: value}, evidence):
+    if edits := restart_with({option: value}, evidence, *members):
         return edits
-    file = options_of(evidence).get(member, {}).get("config-file")
+    file = options_of(evidence).get(members[0], {}).get("config-file")
     where = quoted(file) if file else "the options of etcd"
     return instruct(
         f"Set `{option}: {value}` in {where}, and restart the members one at a time.", Act.RESTART
@@ -109,7 +111,7 @@ def gateway_off(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed(names),
         f"The HTTP gateway is off: {gateways[names[0]].prefix}/… answers 404.",
         cause + who_fails(evidence),
-    ).with_fix(setting(evidence, names[0], ENABLE_GATEWAY, "true"))
+    ).with_fix(setting(evidence, names, ENABLE_GATEWAY, "true"))
 
 
 def only_grpc(evidence: ClusterEvidence) -> Iterator[Finding]:

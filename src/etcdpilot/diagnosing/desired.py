@@ -1,7 +1,7 @@
 """The cluster held against its cluster file, and against what is recorded of it."""
 
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from etcdpilot.diagnosing import backup_stream
 from etcdpilot.diagnosing.access import refused_login
@@ -25,6 +25,7 @@ from etcdpilot.model.code_names import (
     REMOVAL_WHILE_MEMBER_DOWN,
     START_WITHOUT_OWN_DATA,
     STOPPED_FOR_MAINTENANCE,
+    UNFINISHED_OPERATION,
     WOULD_LOSE_QUORUM,
 )
 from etcdpilot.model.facts import DRIFT, NOT_CREATED, Ailment, AilmentKind, Fix
@@ -32,6 +33,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import plural, roughly, time_text
@@ -47,12 +49,32 @@ FOLLOWING = (
     ALARM_COMES_FIRST,
     STOPPED_FOR_MAINTENANCE,
 )
+ROTATION_DAYS = timedelta(days=3)
+# What and why. The other operations have findings of their own, or leave steps for `apply`.
+UNFINISHED = {
+    OperationKind.ROTATION: (
+        "The CA rotation is not finished.",
+        "The old CA may still be trusted.",
+    ),
+    OperationKind.RESCUE: ("The replacement of the CAs is not finished.", "Members may be down."),
+    OperationKind.PAUSE: (
+        "Patroni's automatic failover is still paused.",
+        "An interrupted change has paused it.",
+    ),
+    OperationKind.TAKE_OVER: (
+        "This machine has not finished taking the cluster over.",
+        "Changes are refused.",
+    ),
+}
 
 
 def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is None or evidence.desired.exists:
         return
-    if any(each.answers for each in evidence.members):
+    if any(each.kind is OperationKind.FIRST_START for each in evidence.desired.unfinished):
+        what, why = "The first start of the cluster is not finished.", ""
+        remedy = NOT_CREATED.fix("Remove the cause if members have failed, and finish it")
+    elif any(each.answers for each in evidence.members):
         what = "Members answer, but the state directory has no record of their cluster."
         why = "Its creation was interrupted, or it belongs to another state directory."
         remedy = NOT_CREATED.fix("Finish the creation, or find out whose it is")
@@ -85,6 +107,25 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "Unless it still runs, continue it"
             ),
         )
+
+
+def unfinished_operations(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report what only its own command finishes. A rotation may wait some days for its clients."""
+    if evidence.desired is None or evidence.desired.is_changing:
+        return
+    for operation in evidence.desired.unfinished:
+        if operation.kind not in UNFINISHED:
+            continue
+        what, why = UNFINISHED[operation.kind]
+        severity, condition = Severity.WARNING, "To finish it:"
+        if rotation := operation.rotation:
+            condition = rotation.phase.condition
+            began = datetime.fromisoformat(rotation.began) if rotation.began else None
+            why = f"It began at {time_text(began)}. {why}" if began else why
+            if began and rotation.phase.trusts_both and evidence.now - began < ROTATION_DAYS:
+                severity = Severity.INFO
+        remedy, about = Remedy(condition, operation.command), operation.kind.value
+        yield Finding(UNFINISHED_OPERATION, severity, CLUSTER, what, why, remedy, about=about)
 
 
 def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -173,8 +214,8 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     save = "Take one now: " + Command("backup save")
     if found.overdue and found.age is None:
-        why = "If the data is lost now, it cannot be restored."
-        yield Finding.warning("BAK-001", CLUSTER, "There is no verified backup yet.", why, save)
+        why = "Unless another machine has saved one, the data cannot be restored."
+        yield Finding.warning("BAK-001", CLUSTER, "No verified backup is known yet.", why, save)
     elif found.overdue and found.age is not None:
         age = roughly(found.age)
         every = exactly(found.wanted_every or found.age).removeprefix("1 ")
@@ -258,6 +299,7 @@ RULES = (
     lost_data,
     refused,
     differs,
+    unfinished_operations,
     backups,
     backup_stores,
     *backup_stream.RULES,

@@ -43,12 +43,22 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     for gap in dict.fromkeys(each.gap for each in evidence.logs if each.gap):
         names = listed(tuple(each.member for each in evidence.logs if each.gap == gap))
         yield f"the last hour in the log of {names}: " + gap
+    yield from event_gaps(evidence)
     yield from evidence.unseen_certificates
     yield from with_pod_gaps(host_gaps(evidence), evidence)
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
     if answering:
         yield from deep_gaps(evidence)
+
+
+def event_gaps(evidence: ClusterEvidence) -> Iterator[str]:
+    """Name restarted containers whose health check may have pushed a kill out of the events."""
+    restarted = {each.location.name for each in evidence.starts if each.restarts}
+    restarted -= {each.target.name for each in evidence.memory_kills}
+    engines = ((x.name, x.engine) for x in evidence.installed if x.name in restarted)
+    if names := tuple(name for name, x in engines if x and x.check and x.program == "docker"):
+        yield f"earlier kills of {listed(names)} for lack of memory: Docker keeps only 256 events"
 
 
 def host_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.causes import with_cause
 from etcdpilot.model.advice import Act, Command, Remedy
-from etcdpilot.model.code_names import SECOND_MANIFEST
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.code_names import PARKED_CONTROL_PLANE, SECOND_MANIFEST
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.kubeadm import READS_ALL, choosing_manifest, moving_out
-from etcdpilot.model.spec.managers import MANIFEST, EtcdManifest, Kubeadm
+from etcdpilot.model.spec.managers import MANIFEST, MANIFESTS, EtcdManifest, Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 
 
@@ -23,7 +23,30 @@ def with_node_faults(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         found = with_cause(new_address(node, evidence), found)
     for cause in second_manifests(evidence):
         found = with_cause(cause, found)
-    return found
+    return [*found, *parked_control_planes(evidence)]
+
+
+def parked_control_planes(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report manifests that lie where a repair, or a person, puts them to stop Kubernetes."""
+    for member in evidence.installed:
+        programs = member.manager.parked_programs if isinstance(member.manager, Kubeadm) else ()
+        if not programs:
+            continue
+        paths = [f"/etc/kubernetes/{each}.yaml" for each in programs]
+        remedy = Remedy(
+            "If a repair or a restore was interrupted, run it again: it puts them back.",
+            f"Otherwise, once etcd serves the right data, run on {member.machine.name}:",
+            Command.shell("mv {} {}/", paths, MANIFESTS),
+        )
+        yield Finding(
+            PARKED_CONTROL_PLANE,
+            Severity.ERROR,
+            member.name,
+            f"The kubelet does not run {listed(programs)}.",
+            "Their manifests were moved to /etc/kubernetes.",
+            remedy,
+            denies=HealthQuestion.CLIENTS,
+        )
 
 
 def second_manifests(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -43,7 +43,13 @@ def start_steps(
     is_forced = is_on(member.location.options, "force-new-cluster")
     if member.location.log.container and (is_edited or is_forced):
         return Fix(with_edits(manager, edits))
-    if isinstance(manager, Supervisord) and is_edited:
+    examination = member.examination
+    if isinstance(manager, Supervisord) and examination.idle_manager:
+        daemon = Command.shell("systemctl restart {}", examination.supervisor_unit)
+        if not examination.supervisor_unit:
+            daemon = Command.shell("supervisord -c {}", manager.config)
+        return Fix(daemon.doing(Act.START))
+    if isinstance(manager, Supervisord) and (is_edited or examination.has_pending_edit):
         return Fix(manager.with_changes)
     if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):
         # It probably runs, and waits for its back-off or for an API server.

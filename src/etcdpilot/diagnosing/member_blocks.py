@@ -1,5 +1,6 @@
 """Chooses the members whose evidence is shown, and completes their blocks. It reads no finding."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -10,7 +11,7 @@ from etcdpilot.diagnosing.pod_blocks import with_pod_blocks
 from etcdpilot.diagnosing.start_faults import member_for
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.redaction import redacted, redacted_command
+from etcdpilot.model.redaction import HIDDEN, is_public, redacted, redacted_command
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_blocks import (
     FailedProbe,
@@ -18,7 +19,10 @@ from etcdpilot.model.reports.member_blocks import (
     QuotedLine,
 )
 from etcdpilot.model.reports.starts import StartEvidence
+from etcdpilot.model.spec.embedded_etcd import K3s, Rancher
 from etcdpilot.model.state.installed import InstalledMember
+
+ASSIGNMENT = re.compile(r"""\b([a-z][\w-]*)=[^\s"']*""")
 
 
 def member_blocks(evidence: ClusterEvidence) -> tuple[MemberBlock, ...]:
@@ -27,6 +31,7 @@ def member_blocks(evidence: ClusterEvidence) -> tuple[MemberBlock, ...]:
     A member that was stopped with `member stop` has none.
     """
     blocks = with_pod_blocks(blocks_of_hosts(evidence), evidence)
+    blocks += evidence.first_starts
     stopped = dict(evidence.stops)
     shown = (each for each in blocks if each.member not in stopped and not each.is_empty)
     return (*shown, *evidence.lookalikes)
@@ -43,7 +48,8 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
         block = replace(seen.block or MemberBlock(""), member=redacted(name))
         block = replace(block, probes=failed_checks(installed))
         if not (member and standing(member, evidence).works) or keeps_crashing(seen):
-            yield replace(block, differences=differences_of_member(seen, installed, evidence))
+            differences = differences_of_member(seen, installed, evidence)
+            yield replace(block, differences=differences, settings=settings_of(installed))
         elif block.probes or (block.manager and not block.manager.runs):
             yield MemberBlock(
                 block.member, None, block.manager, block.probes, command=block.command
@@ -51,6 +57,18 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
     for each in unexamined:
         if probes := failed_checks(each):
             yield MemberBlock(redacted(each.name), probes=probes)
+
+
+def settings_of(member: InstalledMember | None) -> tuple[str, ...]:
+    """Return what the files of k3s or RKE2 say about etcd. Unknown options lose their values."""
+    manager = member.manager if member else None
+    server = manager.server if isinstance(manager, Rancher) else manager
+    lines = server.settings if isinstance(server, K3s) else ()
+
+    def shown(option: re.Match[str]) -> str:
+        return option[0] if is_public(option[1]) else f"{option[1]}={HIDDEN}"
+
+    return tuple(redacted(ASSIGNMENT.sub(shown, line)) for line in lines)
 
 
 def keeps_crashing(seen: StartEvidence) -> bool:

@@ -26,7 +26,7 @@ from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
-from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT
+from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT, MEMBER_STOPPED
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.etcd.learners import NEVER_VOTES, HiddenLearner
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -106,11 +106,11 @@ def with_stops(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]
                 place = "HOST" if evidence.wanted.abilities.needs_host else ""
                 replace = Command("member replace {}", name).plus(place)
                 remedy = Remedy(remedy, "If its machine is gone for good: " + replace)
-            found.append(Finding.error("CLU-060", name, what, why, remedy))
+            found.append(Finding.error(MEMBER_STOPPED, name, what, why, remedy))
         else:
             remedy = "Start it now: " + Command("member start {}", name)
             why = "The cluster has lost its quorum since."
-            found.insert(0, Finding.critical("CLU-060", name, what, why, remedy))
+            found.insert(0, Finding.critical(MEMBER_STOPPED, name, what, why, remedy))
     return found
 
 
@@ -128,15 +128,24 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
                 member.name,
                 f"The member runs, but {state.clause}.",
                 "Clients that use it get errors. It does not help if another member fails.",
-            ).with_fix(
-                Fix(
-                    "Look at its host: does its disk hang, or is its connection to the other members broken?",
-                    restart_advice(member.name, evidence) if state.may_hang else "",
-                )
-                if member.answers
-                else "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
-                "its peer certificate."
-            )
+            ).with_fix(for_running_in_vain(member, evidence))
+
+
+def for_running_in_vain(member: MemberEvidence, evidence: ClusterEvidence) -> Fix:
+    """Advise on a member that takes no part, beside a quorum that does not need it."""
+    look = "Check its log, its disk, and its connection to the other members."
+    if not member.answers:
+        look = (
+            "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
+            "its peer certificate."
+        )
+    if member.answers and standing(member, evidence).may_hang:
+        return Fix(look, restart_advice(member.name, evidence))
+    installed, examination = installed_as(member.name, evidence), examination_of(member, evidence)
+    if installed and installed.manager.can_start and examination and not examination.is_detached:
+        restart = installed.manager.restart.on(member.name)
+        return Fix(look, "If nothing there explains it, restart it:", restart)
+    return Fix(look)
 
 
 def lacks_cause(member: MemberEvidence, evidence: ClusterEvidence) -> bool:

@@ -7,6 +7,7 @@ from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.model.redaction import redacted
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_blocks import (
+    SILENT,
     ChangedPart,
     FailedProbe,
     ManagerReport,
@@ -67,7 +68,7 @@ def block_of_pod(pod: PodReport, pods: PodsEvidence) -> MemberBlock:
     since = pod.started or (end.at if end else None)
     manager = None
     if pod.condition is PodCondition.NODE_SILENT:
-        manager = ManagerReport(redacted(f"the kubelet of {pod.node}"), False, "not answering")
+        manager = ManagerReport(redacted(f"the kubelet of {pod.node}"), False, SILENT)
     elif pod.message:
         manager = ManagerReport("Kubernetes", True, error=QuotedLine(redacted(pod.message)))
     is_updated = pods.rollout is not None and pod.name in pods.rollout.updated

@@ -4,7 +4,7 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.code_names import NEXT_START_FAILS
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
@@ -105,13 +105,21 @@ def liveness_probe(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Fi
     killed = [
         each for each in pods.pods if each.liveness and each.liveness.has_killed and each.restarts
     ]
+    working = {each.name for each in evidence.members if standing(each, evidence).works}
+    failing = [
+        pod
+        for pod in pods.pods
+        if pod.member in working and any(pod.is_failing(x, evidence.now) for x in pod.failed_probes)
+    ]
     why = "A restart repairs nothing, and a member that starts slowly never becomes ready."
     if probes[0].needs_quorum:
         why = "It fails without a quorum, so the kubelet then also restarts the members that still run."
+    if failing:
+        why = f"It fails now for {names(failing)}, although etcd serves. The kubelet restarts a pod if that goes on."
     severity = Severity.INFO if probes[0].needs_quorum is False else Severity.WARNING
     yield Finding(
         "POD-007",
-        Severity.ERROR if killed else severity,
+        Severity.ERROR if killed or failing else severity,
         CLUSTER,
         f"etcd has a liveness probe ({quoted(probes[0].asks)})."
         + (f" It has failed for {names(killed)}, which restarted." if killed else ""),

@@ -7,6 +7,7 @@ from etcdpilot.diagnosing.firewall_advice import opening
 from etcdpilot.diagnosing.routes import refused_forwarding
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import UNFIT_DIRECTORY
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.host_checks import HERE, Firewall, HostConditions, Link
 from etcdpilot.model.reports.routes import NeededTunnel
@@ -14,7 +15,6 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import size
 
 SMALLEST_RELEASE = 40 * 2**20  # etcd and etcdctl of 3.4
-UNFIT_DIRECTORY = "HOST-016"
 
 
 def findings(

@@ -22,6 +22,7 @@ from etcdpilot.model.code_names import (
     DIFFERENT_DATA,
     DIFFERENT_REVISIONS,
     FAILED_WRITE,
+    KEYS_DELETED,
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
     NO_RECENT_BACKUP,
@@ -118,7 +119,7 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     alarms = tuple(dict.fromkeys(alarm.type.value for alarm in active_alarms(evidence)))
     if alarms:
         return HealthAnswer.no(f"etcd has raised {listed(alarms)}", errors(*OF_ALARMS))
-    if {evidence.has_process(member.name) for member in evidence.members} == {False}:
+    if all_have_failed(evidence):
         return HealthAnswer.no("no member runs", errors(NO_QUORUM, NO_MEMBER_ANSWERS))
     if quorum.may_hold_elsewhere:
         return None
@@ -137,6 +138,20 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     return None
 
 
+def all_have_failed(evidence: ClusterEvidence) -> bool:
+    """Tell whether the host of each member shows that its etcd does not run, or crash-loops."""
+    if {evidence.has_process(member.name) for member in evidence.members} == {False}:
+        return True
+    if any(member.answers for member in evidence.members) or not evidence.starts:
+        return False
+    from etcdpilot.diagnosing.start_faults import failed_members
+
+    examined = failed_members(evidence)
+    known = (max(len(each.first_peers), len(each.data.stored)) for each in examined)
+    are_all_seen = len(examined) >= max(len(evidence.members), *known)
+    return are_all_seen and all(x.examination.runs is False or x.log.crash for x in examined)
+
+
 def unanswered(what: str, cause: Unknown) -> HealthAnswer:
     """Answer "not checked" if a size limit or a permission is the cause, and else "in doubt"."""
     if cause == TOO_LARGE or cause.kind is NoAnswer.PERMISSION_DENIED:
@@ -149,6 +164,15 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 
     A yes needs a verified backup that is as recent as the cluster file asks, and is still there.
     """
+    if failed_drills := against(HealthQuestion.RESTORE, findings):
+        return HealthAnswer.no("the last test of its backups has failed", failed_drills)
+    if deletions := [finding for finding in findings if finding.rule == KEYS_DELETED]:
+        return HealthAnswer.no("the deleted keys only from an older backup", deletions)
+    return backups_answer(evidence, findings)
+
+
+def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
+    """Answer the question of a restore by what is known of the newest backup."""
     backups = evidence.desired.backups if evidence.desired else None
     if backups is None:
         return HealthAnswer.not_checked("backups are known only with a cluster file and its state")
@@ -163,7 +187,7 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
             return HealthAnswer.not_checked("the members' own backups were never collected")
         if backups.wanted_every is None:
             return HealthAnswer.not_checked("etcdpilot has taken no backup, and knows of no other")
-        return no("there is no verified backup", NO_RECENT_BACKUP)
+        return no("no verified backup is known here", NO_RECENT_BACKUP)
     if any(newest.where.startswith(each) for each in backups.missing_stores):
         return no("the store of the newest backup is missing", BACKUP_STORE_MISSING)
     if any(newest.name in where or newest.where == where for where, _ in backups.damage):

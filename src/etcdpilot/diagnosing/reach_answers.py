@@ -28,6 +28,7 @@ from etcdpilot.model.code_names import (
     NEXT_START_LOSES_DATA,
     NO_PERSISTENT_VOLUME,
     OPTIONS_REJECTED,
+    PARKED_CONTROL_PLANE,
     PEERS_BLOCKED,
     SECOND_MANIFEST,
     SERVICE_NOT_ENABLED,
@@ -35,7 +36,7 @@ from etcdpilot.model.code_names import (
     UNSUITABLE_FILE_SYSTEM,
 )
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.findings import Finding, HealthQuestion
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import ISSUED
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -49,6 +50,7 @@ OF_ADDRESSES = (ADVERTISES_LOCALHOST, GATEWAY_NOT_SERVED, GATEWAY_BROKEN, API_NO
 IN_THE_WAY = {
     PEERS_BLOCKED: "a firewall blocks a client port",
     FAILING_HEALTH_CHECK: "a health check or readiness probe fails",
+    PARKED_CONTROL_PLANE: "the control plane of Kubernetes is stopped",
     AUTH_WITHOUT_PASSWORD: "etcd wants a password that its release does not have",
 }
 OF_LOSS = (
@@ -89,7 +91,13 @@ def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         reason = IN_THE_WAY.get(faults[0].rule, "an address or API that clients use does not work")
         return HealthAnswer.no(reason, faults)
     voters = (member for member in evidence.members if member.is_voter)
-    return weakest({voter.name: access_to_member(voter, evidence) for voter in voters})
+    answer = weakest({voter.name: access_to_member(voter, evidence) for voter in voters})
+    warned = {each.rule for each in findings if each.severity is Severity.WARNING}
+    if GATEWAY_BROKEN in warned:
+        return HealthAnswer.in_doubt("gRPC works, but the HTTP gateway fails")
+    if GATEWAY_NOT_SERVED in warned and answer.reply is Reply.YES:
+        return HealthAnswer.not_checked("gRPC works, but clients of the HTTP gateway would fail")
+    return answer
 
 
 def access_to_member(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
@@ -267,6 +275,10 @@ def restart_by_comparison(member: InstalledMember, start: NextStart) -> HealthAn
     if start.changed_launcher:
         return HealthAnswer.not_checked(
             f"{start.changed_launcher} has changed, and no start has tried it"
+        )
+    if engine and engine.may_block_start:
+        return HealthAnswer.not_checked(
+            f"{engine.unit_file} creates the container, and was not seen to remove the old one"
         )
     if engine and not (engine.systemd_unit or engine.starts_at_boot):
         return HealthAnswer.not_checked(

@@ -98,6 +98,8 @@ class FailedMember:
         crash = self.failure
         if crash is None or files_at_fault(crash, self.examination):
             return ""
+        if self.examination.has_pending_edit and not (self.works or crash.fault.spoils_data):
+            return "its file of supervisord"
         return changed_since(crash, self.examination, self.log)
 
     @property
@@ -337,11 +339,28 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
         return None if member.is_empty else crash  # it was added again
     if crash.fault is StartFault.PORT and examination.listeners == ():
         return None
+    if now_present(crash, member, evidence):
+        return None
     if crash.line and crash.fault in BEFORE_SERVING and has_got_further(member, evidence):
         return None
     return (
         explained_join_failure(crash, evidence) if crash.entry.endswith("nobody-to-join") else crash
     )
+
+
+def now_present(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
+    """Name the address or host name that the log misses, if its host has that now.
+
+    At a boot, the network can come after etcd.
+    """
+    examination, installed = member.examination, installed_as(member.location, evidence)
+    subject = "".join(crash.values[:1])
+    if crash.entry == "foreign-address":
+        address = subject.rpartition(":")[0].strip("[]")
+        return f"the address {address}" if address in examination.addresses else ""
+    if crash.entry == "unknown-name" and installed and installed.seen.resolved.get(subject):
+        return f"the name {subject}"
+    return ""
 
 
 def has_got_further(member: FailedMember, evidence: ClusterEvidence) -> bool:

@@ -123,6 +123,10 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
     )
     if is_of_binary and (binary := new_binary(member, evidence)):
         return binary
+    manager = evidence.manager_of(member.location.name)
+    is_of_options = crash.fault is StartFault.OPTION and crash.entry != "foreign-address"
+    if is_of_options and isinstance(manager, Embedded):
+        return manager.options_place
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
 
 

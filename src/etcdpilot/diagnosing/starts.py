@@ -13,6 +13,7 @@ from etcdpilot.diagnosing.start_faults import (
     failed_members,
     is_failed_join,
     is_unfounded,
+    now_present,
 )
 from etcdpilot.diagnosing.start_remedies import (
     after_failed_join,
@@ -67,6 +68,10 @@ CODE_OF = {
     StartFault.UNKNOWN: "CLU-038",
 }
 NOT_RUNNING = "etcd does not run on its host"
+AFTER_NETWORK = (
+    "So that it starts after the next boot, give its unit `Wants=network-online.target`, "
+    "`After=network-online.target`, `Restart=always` and `RestartSec=5`."
+)
 # These would advise to start a member that cannot start.
 OF_MEMBER = (MEMBER_DOWN, NEVER_STARTED, STUCK_LEARNER, NO_LEADER, CRASH_LOOP)
 OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
@@ -209,25 +214,40 @@ def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) 
     return ""
 
 
+def why_stopped(member: FailedMember, evidence: ClusterEvidence) -> str:
+    """Say why a member without a fault does not run."""
+    if manager := member.examination.idle_manager:
+        return f"{manager.name} is {manager.state}"
+    if member.failure and (late := now_present(member.failure, member, evidence)):
+        return f"its last start failed for lack of {late}, which its host has now"
+    if member.changed_file:
+        return f"its last start failed, but {member.changed_file} has changed since"
+    if member.failure:
+        return "its last start failed, but the cause is gone"
+    if member.log.awaits_quorum and member.examination.unit.ending:
+        return "it waited for a quorum until systemd stopped it"
+    if member.log.killed:
+        return member.log.killed.sentence
+    if is_unfounded(evidence):
+        return "the cluster has not been started yet, as far as its logs and data show"
+    return "it was stopped" if member.log.was_stopped else NOT_RUNNING
+
+
+def plain_start(member: FailedMember, evidence: ClusterEvidence) -> Fix:
+    """Advise to start a member as it is, and first its manager if that does not run."""
+    steps, manager = start_steps(member, evidence), member.examination.idle_manager
+    remedy = Fix(f"{on_host(member)}, start it:", steps, edits=service_edits(member))
+    if manager and manager.error:
+        return Fix(f"First correct the error of {manager.name} that the evidence quotes.", remedy)
+    if member.failure and now_present(member.failure, member, evidence):
+        return Fix(remedy, AFTER_NETWORK)
+    return remedy
+
+
 def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     """Nothing shows that a start would fail."""
-    how = "it was stopped" if member.log.was_stopped else NOT_RUNNING
-    if member.changed_file:
-        how = f"its last start failed, but {member.changed_file} has changed since"
-    elif member.failure:
-        how = "its last start failed, but the cause is gone"
-    elif member.log.awaits_quorum and member.examination.unit.ending:
-        how = "it waited for a quorum until systemd stopped it"
-    elif member.log.killed:
-        how = member.log.killed.sentence
-    elif is_unfounded(evidence):
-        how = "the cluster has not been started yet, as far as its logs and data show"
+    how, remedy = why_stopped(member, evidence), plain_start(member, evidence)
     data = "No damage was found in its data."
-    remedy = Fix(
-        f"{on_host(member)}, start it:",
-        start_steps(member, evidence),
-        edits=service_edits(member),
-    )
     is_new = member.entry is not None and not member.entry.client_urls
     is_new &= not is_forming(evidence)  # the first members do not join
     if isinstance(member.examination.data, Unknown):

@@ -3,6 +3,7 @@ not check."""
 
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, standing
 from etcdpilot.diagnosing.past_data import OF_HISTORIES
@@ -22,11 +23,11 @@ from etcdpilot.model.code_names import (
     HOST_BACKUP_FAILED,
     HOST_PREFIX,
     INTERRUPTED_CHANGE,
-    KEYS_DELETED,
     LEADER_HAS_SLOWEST_DISK,
     LEAKED_WATCHERS,
     MEMBER_DOWN,
     MEMBER_LOST_DATA,
+    MEMBER_STOPPED,
     NEXT_START_FAILS,
     NEXT_START_LOSES_DATA,
     NO_LEADER,
@@ -87,13 +88,13 @@ OF_AVAILABILITY = (
     CHANGE_IN_PROGRESS,
 )
 
+PLANNED_STOP = timedelta(hours=4)  # after that, a member that is still stopped is an error
 CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("upkeep run --only doctor"))
 
 
 def doctor_result(diagnosis: Diagnosis) -> TaskResult:
     """Make the result of the task `doctor`. Only errors fail it."""
-    own = (each for each in diagnosis.findings if each.rule != KEYS_DELETED)  # the backup's problem
-    findings = [as_problem(each, diagnosis) for each in own]
+    findings = [as_problem(each, diagnosis) for each in diagnosis.findings]
     errors = [each for each in findings if each.severity.is_bad]
     warnings = [each for each in findings if each.severity is Severity.WARNING]
     if errors:
@@ -110,8 +111,11 @@ def doctor_result(diagnosis: Diagnosis) -> TaskResult:
 
 
 def as_problem(finding: Finding, diagnosis: Diagnosis) -> Finding:
-    """Make a warning of a planned restart, so that it is sent only if the change hangs."""
-    if finding.rule == CHANGE_IN_PROGRESS and diagnosis.quorum.holds:
+    """Make a warning of a planned restart or stop, so that it is sent only if it lasts."""
+    evidence = diagnosis.evidence
+    stopped_at = dict(evidence.stops).get(finding.where) if finding.rule == MEMBER_STOPPED else None
+    is_recent_stop = stopped_at is not None and evidence.now - stopped_at < PLANNED_STOP
+    if (finding.rule == CHANGE_IN_PROGRESS or is_recent_stop) and diagnosis.quorum.holds:
         return replace(finding, severity=Severity.WARNING)
     return finding
 

@@ -281,6 +281,7 @@ fi
 [ -n "$engine" ] && [ "$("$engine" inspect -f '{{.State.Paused}}' "$container")" = true ] &&
     say suspended "$engine unpause $container"
 [ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
+[ -n "$engine" ] || say addresses "$(hostname -I 2>/dev/null)"
 life_of "${holder:-$main}" && (born=$life && life_of self && say age "$((life - born))")
 
 # For its block of evidence.
@@ -293,6 +294,8 @@ if [ -n "${manager:-}" ]; then
     manager_log -u "$manager"
 elif [ -n "${supervised:-}" ] && [ "$(id -u)" = 0 ] && command -v "$supervisorctl" >/dev/null; then
     say supervised "$(timeout 5 "$supervisorctl" -c "$supervisord_conf" status "$supervised" 2>&1)"
+    say reread "$(timeout 5 "$supervisorctl" -c "$supervisord_conf" reread 2>&1)"
+    say supervisor "$(systemctl list-unit-files --no-legend supervisor.service supervisord.service 2>/dev/null)"
     manager_log -u supervisor -u supervisord
 fi
 say end yes

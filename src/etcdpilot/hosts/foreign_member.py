@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from etcdpilot.hosts.inventory import KILL_LEADERLESS, KILL_SUSPENDED
 from etcdpilot.hosts.member_data import VACATE, MemberData
 from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
-from etcdpilot.hosts.supervisord import REREAD, STATUS, has_pending_edit, with_status
+from etcdpilot.hosts.supervisord import REREAD, STATUS, UPDATE, has_pending_edit, with_status
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
@@ -277,7 +277,7 @@ class ForeignMember:
             if (await self.with_present_group(manager)).shares_group:
                 await self.require_start_alone()
             else:
-                await self.run_command("starting etcd", '"$@" || :', manager.update)
+                await self.run_command("loading supervisord's files", UPDATE, manager.update)
             await self.run_command("starting etcd", '"$@" || :', manager.start)
         else:
             await self.run("starting etcd", self.script(START_UNIT, START_ETCD), self.unit)

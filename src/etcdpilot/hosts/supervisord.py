@@ -9,6 +9,10 @@ from etcdpilot.model.spec.other_managers import Supervisord
 STATUS = 'timeout 10 "$1" -c "$2" status 2>/dev/null; case $? in 0 | 3) echo complete ;; esac'
 # Prints the groups that `update` would touch, and touches none.
 REREAD = '"$1" -c "$2" reread || :'
+# Runs its arguments, an `update`. With an invalid file, a start would use the old options.
+UPDATE = (
+    """said=$("$@" 2>&1); case $said in *CANT_REREAD*) printf '%s\\n' "$said" >&2; exit 1 ;; esac"""
+)
 PROCESS = re.compile(r"(\S+) +([A-Z]{5,})\b")
 AT_REST = ("STOPPED", "EXITED", "FATAL")
 

@@ -116,6 +116,14 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     if not listed or not listed.value or (start.find("name") and name is None):
         return
     if not start.is_complete and not start.find("name"):
+        if start.peers and all(member != "default" for member, _ in start.peers):
+            yield listed.finding(
+                "LINT-004",
+                "needs the option name, which is not set here",
+                "Without it, the member is called default, and etcd exits at its first start.",
+                "Check that the unit or another file sets it.",
+                severity=Severity.INFO,
+            )
         return
     name = name or "default"
     urls = [url for member, url in start.peers if member == name]

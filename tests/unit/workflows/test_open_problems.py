@@ -63,6 +63,11 @@ def test_each_error_and_proposal_is_reported_once_and_so_is_its_end():
     assert run(FULL) == ["problem"]
 
 
+def test_an_open_error_is_repeated_every_week():
+    run = Runs()
+    assert [day for day in range(16) if run(FULL, hours=24)] == [0, 7, 14]
+
+
 def test_a_lasting_warning_is_sent_once_and_a_passing_one_never():
     run = Runs()
     for _ in range(3):

@@ -11,6 +11,7 @@ from lab.generators.broken.client import KEYS_MISSING, Health
 from lab.generators.broken.containers.reader import Reader
 from lab.generators.broken.containers.stage import Stage
 from lab.generators.broken.containers.table import DETACHED, UNKEPT
+from lab.generators.broken.evidence import evidence_verdict, screen_without_rules
 from lab.generators.broken.judge import Finding, assertions, is_error, matches
 from lab.generators.broken.repairs import EXPLAINED, HEALED, LOST, UNEXPLAINED, WORSE, outcome_of
 from lab.generators.broken.table import literal
@@ -27,6 +28,9 @@ def try_case(lab: Lab, case: Case, asked: Namespace) -> dict[str, Any]:
     if health.problem or is_unkept or not case.mistakes:
         findings = reader.findings()
         record["doctor"] = {reader.program: verdict(case, findings)}
+        if asked.without_rules and health.problem:
+            screen = screen_without_rules(lab, [stage.host.address])
+            record["evidence"] = evidence_verdict(case, screen)
         health = stage.client.health(case.sound)  # it may only have been slow
     problem = health.problem or ("`down` deletes its data" if is_unkept else "")
     if asked.show:

@@ -113,6 +113,9 @@ def client(
     issued = certificates.issue_client(chosen, options)
     call.print_report(as_document(issued, options), as_text(issued, options, chosen.wanted))
     warn(*unknown_user_warnings(issued.common_name, chosen.wanted))
+    for other in certificates.other_places(chosen, issued):
+        note = f"! {name} also has a certificate in {other.directory}. If the new one replaces it:"
+        say(Remedy(note, other.retirement), err=True)
     if warning := renewal_warning(chosen.wanted, chosen.state):
         say(warning, err=True)
 

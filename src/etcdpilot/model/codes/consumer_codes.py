@@ -109,6 +109,13 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "A Service sends the pod no clients. Compose does not start the services that wait for `service_healthy`.",
         "The finding quotes the check. `etcdctl endpoint health` works in every image of etcd.",
     ),
+    "CONS-017": Explanation(
+        "The control plane of a kubeadm node is stopped",
+        "The manifest of its API server, scheduler or controller manager was moved out of /etc/kubernetes/manifests. "
+        "A repair or a restore does that while it works.",
+        "etcd may serve, but Kubernetes does not work on this node.",
+        "Run the interrupted command again. If there is none, move the manifests back.",
+    ),
     "AUTH-007": Explanation(
         "A volume has authentication on, but its release has no password",
         "The chart was installed without a password over the claim of an earlier release. etcd keeps users in its data.",

@@ -467,6 +467,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "Only a part of the change is done. In the middle of a restore or recovery, the cluster is down.",
         "`etcdpilot apply` finishes it. A restore or recovery is finished by its own command.",
     ),
+    "TOOL-009": Explanation(
+        "An operation is not finished",
+        "A CA rotation or another operation of several stages was begun, and waits for its own command.",
+        "During a rotation, the old CA is still trusted. Some other changes are refused meanwhile.",
+        "Run the command that the finding names.",
+    ),
     "TOOL-002": Explanation(
         "The cluster differs from its cluster file",
         f"{mention('apply')} would change something.",

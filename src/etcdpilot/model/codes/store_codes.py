@@ -85,7 +85,8 @@ STORE_CODES: dict[str, Explanation] = {
         "Nearly all keys were deleted",
         "A backup of `upkeep run` has no keys left, or at most a tenth of 100 or more.",
         "Retention spares the last backup with those keys until you decide.",
-        "Restore that backup, or run `etcdpilot upkeep accept BAK-031`.",
+        "Restore that backup or put its keys back, or run `etcdpilot upkeep accept BAK-031`. With `--always`, later "
+        "deletions are neither reported nor spared.",
     ),
     "BAK-021": Explanation(
         "A rehearsal would touch the real cluster",

@@ -35,4 +35,10 @@ TIMER_FINDINGS: dict[str, Explanation] = {
         "Problems may reach nobody.",
         "Correct the cause that the finding names. The next run of the timer tries again.",
     ),
+    "TOOL-025": Explanation(
+        "A maintenance task has an open problem",
+        "The last run of a task of `upkeep run` has failed, or has left a warning. `doctor` does not repeat the task.",
+        "A failed drill means that the backups may be useless. Other tasks may only have met a passing fault.",
+        "Remove the cause. Then run the task again: `etcdpilot upkeep run --only TASK`.",
+    ),
 }

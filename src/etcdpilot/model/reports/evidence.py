@@ -50,6 +50,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.operations import OpenOperation
     from etcdpilot.model.state.rebuild_record import RebuildRecord
     from etcdpilot.model.state.returned import ReturnedMember
     from etcdpilot.model.unreachable import NoAnswer
@@ -317,6 +318,7 @@ class DesiredState:
     is_changing: bool = False  # a command changes the cluster at this moment
     needs_directory: bool = False  # new releases of etcd come from a directory that the user names
     restoring: str = ""  # the command that has stopped the old cluster, and is not finished
+    unfinished: tuple[OpenOperation, ...] = ()
     auth: AuthDifferences | None = None
     gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
     state_problem: tuple[str, str, Advice] | None = None  # of a shared state: what, why, remedy
@@ -368,6 +370,7 @@ class ClusterEvidence:
     client_ports: tuple[PortAccess, ...] = ()  # of members that were asked from their own hosts
     unread_hosts: tuple[str, ...] = ()  # that --host names
     lookalikes: tuple[MemberBlock, ...] = ()  # on those of them that have no member
+    first_starts: tuple[MemberBlock, ...] = ()  # of the members of a cluster that has not formed
     edited_starts: tuple[EditedStart, ...] = ()
     fillers: tuple[tuple[str, DiskFillers], ...] = ()  # by member, if its disk was searched
     asked_at: datetime | None = None  # when the first question went to the members

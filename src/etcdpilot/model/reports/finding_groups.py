@@ -77,7 +77,8 @@ def in_general(alike: Sequence[Finding]) -> list[Finding]:
 
 
 def held_back(findings: Sequence[Finding]) -> list[Finding]:
-    """Return the routine reminders, if a critical finding needs all attention."""
+    """Return routine reminders and earlier problems, if a critical finding needs all attention."""
     if all(each.severity is not Severity.CRITICAL for each in findings):
         return []
-    return [x for x in findings if x.rule.startswith(ROUTINE) and not x.severity.is_bad]
+    minor = (each for each in findings if not each.severity.is_bad)
+    return [each for each in minor if each.rule.startswith(ROUTINE) or each.is_recorded]

@@ -18,6 +18,7 @@ from etcdpilot.model.units import briefly, plural, time_text
 
 BRIEF = 190  # characters of a line on the screen
 MOST_CHANGES, MOST_DIFFERENCES = 3, 4  # on the screen
+SILENT = "not answering"  # the state of a manager that may run or not
 VARYING = re.compile(r"\b[a-f]*\d\w*")  # numbers, IDs and addresses
 
 
@@ -66,6 +67,11 @@ class ManagerReport:
     state: str = ""  # unless it runs
     restarts: int = 0
     error: QuotedLine | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        """Tell whether it is known not to run."""
+        return not self.runs and self.state != SILENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +123,7 @@ class MemberBlock:
     log: LogExcerpt = NO_EXCERPT
     changes: tuple[RecentChange, ...] = ()  # the newest first
     differences: tuple[UnlikeSetting, ...] = ()
+    settings: tuple[str, ...] = ()  # those about etcd of k3s or RKE2, each with its file
     command: tuple[str, ...] = ()
     is_member: bool = True  # False: a unit or container that only looks like etcd
 
@@ -160,11 +167,13 @@ def title_of(alike: Sequence[MemberBlock]) -> str:
     return f"Evidence of {first.member}" + (f", and likewise {listed(others)}" if others else "")
 
 
-def block_lines(block: MemberBlock, now: datetime | None) -> list[str]:
+def block_lines(
+    block: MemberBlock, now: datetime | None, alike: Sequence[MemberBlock] = ()
+) -> list[str]:
     """Word a block as plain lines, for a text that is no screen of its own."""
     rows = rows_of(block, now)
     lines = (f"  {row.label + ':' if row.label else '':<9}{row.text}" for row in rows)
-    return [f"{title_of([block])}:", *lines] if rows else []
+    return [f"{title_of([block, *alike])}:", *lines] if rows else []
 
 
 def rows_of(block: MemberBlock, now: datetime | None, *, details: bool = False) -> list[Row]:
@@ -185,6 +194,7 @@ def rows_of(block: MemberBlock, now: datetime | None, *, details: bool = False) 
     if block.differences:
         differences = list(map(difference_text, block.differences))
         rows.append(Row("Differs", words.some(differences, MOST_DIFFERENCES)))
+    rows += (Row("" if n else "Config", words.brief(x)) for n, x in enumerate(block.settings))
     if details and block.command:
         rows.append(Row("Command", " ".join(block.command)))
     if details:

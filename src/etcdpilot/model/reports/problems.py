@@ -31,6 +31,8 @@ class AcceptedWarning:
 
     def covers(self, trouble: Trouble) -> bool:
         """Tell whether it is this warning: no error, no other deadline, no further finding."""
+        if self.key == trouble.code:  # accepted with --always
+            return not trouble.severity.is_bad
         is_same = (trouble.key, trouble.deadline) == (self.key, self.deadline)
         return is_same and not trouble.severity.is_bad and trouble.count <= self.count
 

@@ -16,7 +16,7 @@ from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from etcdpilot.model.reports.member_blocks import MemberBlock
+    from etcdpilot.model.reports.member_blocks import ManagerReport, MemberBlock
     from etcdpilot.model.reports.peers import OpenConnections
 
 
@@ -320,7 +320,16 @@ class StartEvidence:
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command
     started: float | None = None  # its process, in seconds since 1970 by the clock of this machine
     connections: OpenConnections | None = None  # at its busiest client listener
+    addresses: frozenset[str] = frozenset()  # of its host, unless it runs in a container
+    has_pending_edit: bool = False  # supervisord has not loaded the present file of its program
+    supervisor_unit: str = ""  # that starts supervisord
     block: MemberBlock | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def idle_manager(self) -> ManagerReport | None:
+        """Return the program that should start the member, if that is known not to run."""
+        manager = self.block.manager if self.block else None
+        return manager if manager and manager.is_idle else None
 
     @property
     def is_examined(self) -> bool:

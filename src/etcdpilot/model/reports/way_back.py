@@ -40,7 +40,7 @@ class WayBack:
     @property
     def remedy(self) -> Remedy:
         return Remedy(
-            f"Writes were given up. They are kept in {self.copy.name}",
+            f"The replaced data is kept in {self.copy.name}",
             "To return to the data as it was:",
             self.before,
             self.restore,

@@ -80,6 +80,7 @@ class Engine(Manager):
     is_reproduced: bool = False  # Compose has shown them, or all of its `docker run` is known
     systemd_unit: str = ""  # that starts it
     unit_file: str = ""  # if that creates it at each start: the unit's own, or its quadlet
+    may_block_start: bool = False  # that file is not known to remove the container before
     env_files: tuple[str, ...] = ()  # which that file names
     unit_sources: frozenset[str] | None = None  # of the volumes in that file, if all are known
     unit_image: str = ""  # in that file

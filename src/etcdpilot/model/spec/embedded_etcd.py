@@ -3,6 +3,7 @@
 import posixpath
 import re
 from collections.abc import Mapping
+from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
@@ -98,6 +99,7 @@ class K3s(Embedded):
     port: str = ""  # on which servers join, unless that is the usual one
     snapshots: str = ""  # its etcd-snapshot-dir, if it has one
     binaries: str = ""  # the folder of its programs, unless that is on the usual PATH
+    settings: tuple[str, ...] = field(default=(), compare=False, repr=False)  # lines about etcd
     etcd_arg_file: str = ""  # the last file that sets `etcd-arg`, and so overrides the others
 
     page = "https://docs.k3s.io/datastore/backup-restore"

@@ -7,6 +7,7 @@ manager in their place, so that none of them asks which manager it is.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime
@@ -319,6 +320,7 @@ class Kubeadm(Manager):
     is_stacked: bool = True
     parked: str = ""
     manifests: tuple[EtcdManifest, ...] = ()  # all that start it, unless that is only etcd.yaml
+    parked_programs: tuple[str, ...] = ()  # of the control plane, with manifests in /etc/kubernetes
     stopped_by = OF_KUBELET
 
     @property
@@ -403,9 +405,10 @@ class Kubeadm(Manager):
         )
 
     def after_removal(self, member: Word) -> Remedy:
+        is_id = re.fullmatch("[0-9a-f]{13,16}", name_of(member))  # it never had a node
         deletion = Remedy("On a control plane node that works:", self.deletion(member))
         return Remedy(
-            deletion if self.is_stacked else "",
+            deletion if self.is_stacked and not is_id else "",
             f"Only if {name_of(member)} itself joins again: on that machine, and on no other, copy etcd's data "
             "directory, then run "
             + Command.shell("kubeadm reset").doing(Act.STOP, Act.SET_ASIDE)

@@ -25,6 +25,15 @@ class RotationPhase(Enum):
         return self in (RotationPhase.TRUSTING, RotationPhase.ISSUING)
 
     @property
+    def condition(self) -> str:
+        """Say what must hold before the next phase, as the words before its command."""
+        if self is RotationPhase.TRUSTING:
+            return "Once your clients have the new ca.crt:"
+        if self is RotationPhase.ISSUING:
+            return "Once your clients have new certificates:"
+        return "To finish it:"
+
+    @property
     def place(self) -> int:
         return list(RotationPhase).index(self)
 

@@ -118,12 +118,27 @@ def undelivered(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) 
     elif is_of_old_authority(former, inputs):
         severity = min(severity, Severity.WARNING, key=lambda each: each.rank)
         why += " Members will reject the former one after the next phase of the rotation."
+    if successor := successor_of(client, former, inputs):
+        severity = max(severity, Severity.WARNING, key=lambda each: each.rank)
+        why += f" It may use the later certificate in {successor.directory}."
     if former.is_estimate:
         why += " The date is an estimate, because an earlier release has renewed it."
     what = f"was renewed, but {client.name} may still use the former certificate, which {fate}"
     remedy = Remedy(delivering(seen, former, inputs), *retiring(client))
     finding = Finding(UNDELIVERED_CERTIFICATE, severity, f"client {client.name}", what, why, remedy)
     return replace(finding, about=client.label(former))
+
+
+def successor_of(
+    client: IssuedClient, former: ClientCopy, inputs: CertificateInput
+) -> IssuedClient | None:
+    """Find a certificate of the same client in another directory, which outlasts this one."""
+    for other in inputs.recorded.clients:
+        is_same = (other.name, other.common_name) == (client.name, client.common_name)
+        outlasts = all(each.not_after > former.not_after for each in other.copies)
+        if is_same and other.directory != client.directory and outlasts:
+            return other
+    return None
 
 
 def delivering(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) -> Advice:

@@ -20,6 +20,7 @@ SHORT |= {"--net": "--network", "-a": "--attach", "-d": "--detach", "-m": "--mem
 WITHOUT_VALUE = re.compile(
     r"-[aditP]+|--(attach|detach|init|interactive|no-\w+|privileged|read-only|replace|rm|tty)"
 )
+REMOVAL = re.compile(r"(?m)^[^#\n]*(docker|podman)(?: container)? rm\b")
 
 
 class ContainerUnit(NamedTuple):
@@ -29,6 +30,17 @@ class ContainerUnit(NamedTuple):
     options: Mapping[str, list[str]]  # of the engine
     arguments: list[str]  # the image and its command, or the container
     launch: Launch
+    has_removal: bool = False  # a command in its unit or its script removes a container
+
+    @property
+    def removes(self) -> bool:
+        """Tell whether the name of its container is free again at its next start."""
+        is_named = bool(self.options["--name"])
+        return (
+            self.has_removal
+            or not is_named
+            or bool(self.options["--rm"] or self.options["--replace"])
+        )
 
     @property
     def container(self) -> str:
@@ -63,7 +75,8 @@ def container_units(paths: Iterable[str], machine: MachineAccess) -> Iterator[Co
             drop_ins = (
                 f"{folder}/{x}" for x in sorted(machine.names(folder)) if x.endswith(".conf")
             )
-            unit = ServiceUnit([text, *map(read, drop_ins)], name, host_name(machine))
+            texts = [text, *map(read, drop_ins)]
+            unit = ServiceUnit(texts, name, host_name(machine))
             outer = unit_launch(machine, unit)
             launch = outer if outer.runs_container else unwrap(machine, outer) or outer
             program, verb, *words = launch.words
@@ -73,9 +86,9 @@ def container_units(paths: Iterable[str], machine: MachineAccess) -> Iterator[Co
             file = script or settings.get("SourcePath", path) if verb == "run" else ""
             is_attached = not options["--detach"] if file else options["--attach"]
             if arguments and (is_attached or options["--sdnotify"]):
-                yield ContainerUnit(
-                    name, file, posixpath.basename(program), options, arguments, launch
-                )
+                has_removal = any(map(REMOVAL.search, (*texts, *(x.text for x in launch.files))))
+                program = posixpath.basename(program)
+                yield ContainerUnit(name, file, program, options, arguments, launch, has_removal)
 
 
 def split_command(words: list[str], image: str) -> tuple[Mapping[str, list[str]], list[str]]:

@@ -388,6 +388,7 @@ def with_creator(
             engine,
             systemd_unit=name,
             unit_file=unit.file,
+            may_block_start=bool(unit.file) and not unit.removes,
             unit_sources=unit.sources,
             unit_image=known(unit.arguments[0]) if unit.file else "",
             env_files=tuple(unit.options["--env-file"]),

@@ -53,6 +53,10 @@ RETIRED = "/etc/kubernetes/etcd.yaml.before-etcdpilot"  # by `migrate`
 ONLY_ETCD = "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf"
 KUBEADM_PKI = "/etc/kubernetes/pki/etcd"
 RANCHER_CONFIG = "server/db/etcd/config"
+OF_ETCD = re.compile(
+    r"""(?m)^["']?(server|cluster-init|cluster-reset|disable-etcd|node-ip|etcd-arg\+?)["']? *:"""
+    r"(.*(?:\n[ \t#-].*)*)"
+)
 SETS_ETCD_ARG = re.compile(r"""^ *["']?etcd-arg\+?["']? *:""", re.MULTILINE)
 OF_RANCHER = "50-rancher.yaml"  # indented JSON, on the hosts that Rancher has provisioned
 K0S_DATA, K0S_CONFIG = "/var/lib/k0s", "/etc/k0s/k0s.yaml"
@@ -262,7 +266,12 @@ def pod_options(text: str) -> dict[str, str]:
 
 
 def kubeadm_of(machine: MachineAccess, parked: str = "") -> Kubeadm:
-    return Kubeadm(is_stacked=not text_or_nothing(machine, ONLY_ETCD), parked=parked)
+    moved = machine.names("/etc/kubernetes") - machine.names(MANIFESTS)
+    return Kubeadm(
+        is_stacked=not text_or_nothing(machine, ONLY_ETCD),
+        parked=parked,
+        parked_programs=tuple(each for each in CONTROL_PLANE if f"{each}.yaml" in moved),
+    )
 
 
 def without_manifest(machine: MachineAccess) -> Iterator[InstalledMember]:
@@ -342,7 +351,7 @@ def of_rancher(
     manager = kind(unit or kind().unit, "" if data == usual else data, snapshots=snapshots)
     etcd_arg_file = next((x for x in reversed(configs) if SETS_ETCD_ARG.search(configs[x])), "")
     manager = replace(manager, binaries=unusual_folder(units, unit), etcd_arg_file=etcd_arg_file)
-    manager = with_flags(manager, flags)
+    manager = replace(with_flags(manager, flags), settings=tuple(etcd_settings(configs)))
     path = f"{data or usual}/{RANCHER_CONFIG}"
     log = POD_LOG if manager.has_pod else LogSource(unit=f"{manager.unit}.service")
     try:
@@ -380,6 +389,15 @@ def rancher_configs(
     paths = (file, *(f"{file}.d/{name}" for name in more))
     machine.expect(paths)
     return {path: text_or_nothing(machine, path) for path in paths}
+
+
+def etcd_settings(configs: Mapping[str, str]) -> Iterator[str]:
+    """Yield the lines of these files that decide how etcd joins and starts, each with its place."""
+    for path, text in configs.items():
+        for setting in OF_ETCD.finditer(text):
+            value = " ".join(re.sub(r"(?m)(^|\s)#.*", "", setting[2]).split())
+            line = text.count("\n", 0, setting.start()) + 1
+            yield f"{path}:{line}: {setting[1]}: {value}"
 
 
 def configured_folder(configs: Mapping[str, str], key: str) -> str:

@@ -18,6 +18,7 @@ from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
@@ -77,6 +78,22 @@ def silent_containers(urls: Sequence[str]) -> tuple[InstalledMember, ...]:
     if not endpoints or any(serves(each, scaled(ACCEPT_SECONDS)) for each in endpoints):
         return ()
     return members_at(endpoints, find_own_containers())
+
+
+def without_rivals(members: Sequence[InstalledMember]) -> tuple[InstalledMember, ...]:
+    """Leave out each other etcd of a machine that wants the client port of kubeadm's pod.
+
+    That is usually a package that was installed for its etcdctl. Only one of them can have the
+    port, and if it is the other one, the diagnosis of the pod names it.
+    """
+
+    def ports(member: InstalledMember) -> set[tuple[str, int]]:
+        urls = urls_in(*member.urls_or_default("listen-client-urls"))
+        return {(member.machine.name, url.port) for url in urls}
+
+    pods = [each for each in members if each.is_static_pod and not each.obstacle]
+    taken = {port for pod in pods for port in ports(pod)}
+    return tuple(x for x in members if x.is_static_pod or taken.isdisjoint(ports(x)))
 
 
 def one_of_each_cluster(found: Iterable[InstalledMember]) -> tuple[InstalledMember, ...]:

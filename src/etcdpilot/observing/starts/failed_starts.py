@@ -182,6 +182,13 @@ def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEv
         restarts=int((said["restarts"] or ["0"])[0]),
         started=now - int(said["age"][0]) / 100 if said["age"] else None,
         connections=open_connections(clients, "".join(said["limits"])),
+        addresses=frozenset(" ".join(said["addresses"]).split()),
+        has_pending_edit=any(
+            line.startswith(f"{program.partition(':')[0]}: ")
+            for program in location.supervisor[2:]
+            for line in "".join(said["reread"]).splitlines()
+        ),
+        supervisor_unit="".join("".join(said["supervisor"]).split()[:1]),
     )
 
 

@@ -14,6 +14,7 @@ from etcdpilot.libs.log_times import parse_time
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.redaction import redacted, redacted_command
 from etcdpilot.model.reports.member_blocks import (
+    SILENT,
     ChangedPart,
     LogExcerpt,
     ManagerReport,
@@ -182,12 +183,15 @@ def manager_in(said: Answers, seen: StartEvidence, clock: HostClock) -> ManagerR
     """Report the kubelet, RKE2 or supervisord, if it does not run, or has an error about etcd."""
     for program in said["unanswered"]:
         name = "systemd" if program == "systemctl" else program
-        return ManagerReport(name, runs=False, state="not answering")
+        return ManagerReport(name, runs=False, state=SILENT)
     journal = [(x, at and at - clock.ahead) for x, at in timed_journal(said.first("manager-log"))]
     if said["supervised"]:
         status = said.first("supervised")
         if SUPERVISED.match(status):
-            return None
+            reread = said.first("reread")
+            if not (seen.has_pending_edit or reread.startswith("ERROR")):
+                return None
+            return ManagerReport("supervisord", runs=True, error=QuotedLine(redacted(reread)))
         if "no such process" in status:  # it runs, but has not read the program's file
             return ManagerReport("supervisord", runs=True, error=QuotedLine(redacted(status)))
         last = last_error(journal) or QuotedLine(redacted(status))

@@ -1,7 +1,7 @@
 """Decides which messages the automatic maintenance sends.
 
-An error is sent at once, again if it changes, and when it ends. A warning is sent once, when it has
-lasted. A deadline is sent at once, and repeated as it nears.
+An error is sent at once, again if it changes, every week, and when it ends. A warning is sent once,
+when it has lasted. A deadline is sent at once, and repeated as it nears.
 """
 
 import re
@@ -20,6 +20,7 @@ from etcdpilot.model.units import roughly, time_text
 
 WAITS = " A change waits for your consent."
 DAY = timedelta(days=1)
+WEEK = 7 * DAY
 REMINDER_DAYS = (90, 30, 14, 7, 3, 1, 0)  # before a deadline
 URGENT = 14 * DAY
 KEPT_WORDINGS = 5  # after so many errors with one key, at most one more is sent in a day
@@ -81,6 +82,9 @@ def news_of(problem: OpenProblem, before: Notice | None, now: datetime) -> Itera
     elif is_worse(notice, before) or is_nearer(notice, before) or is_other_error(notice, before):
         wordings = tuple(dict.fromkeys((*before.wordings, *notice.wordings)))
         yield replace(notice, wordings=wordings[-KEPT_WORDINGS:])
+    elif problem.trouble.severity.is_bad and before.at and now - before.at >= WEEK:
+        why = Remedy(f"This is still open, since {time_text(problem.since)}.", notice.why)
+        yield replace(notice, why=why, wordings=before.wordings)
 
 
 def is_worse(notice: Notice, before: Notice) -> bool:

@@ -53,12 +53,15 @@ from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import (
     LOCAL_STORE,
     open_with_login,
+    store_of,
 )
 from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_assumed, open_cluster
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.drill import Drilled
+
+LOOKUP_SECONDS = 10.0
 
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
@@ -124,6 +127,17 @@ def with_signer(saved: Saved, wanted: ClusterSpec) -> Saved:
 def note_verified(root: Path, manifest: Manifest, where: str) -> None:
     """For `status`, which asks no store."""
     note_backup(StateFolder(root), as_last_backup(manifest, where))
+
+
+async def note_newest_stored(wanted: ClusterSpec, root: Path) -> None:
+    """Note the newest backup in the store, if that answers. An imported state has no notes."""
+    with suppress(EtcdpilotError, OSError):
+        store = store_of(wanted, root)
+        async with asyncio.timeout(LOOKUP_SECONDS):
+            stored = await backups(store, wanted.name)
+        for newest in stored.sound[-1:]:
+            last = as_last_backup(newest, f"{store.url}/{newest.snapshot_name}")
+            note_backup(StateFolder(root), replace(last, proved_at=newest.taken_at))
 
 
 def as_last_backup(manifest: Manifest, where: str) -> LastBackup:

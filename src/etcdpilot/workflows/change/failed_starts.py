@@ -27,7 +27,7 @@ from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
-from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.operations import OperationKind
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
@@ -185,8 +185,8 @@ async def with_managed_starts(
     """Examine the logs and data of a cluster file's members, and add that to the evidence.
 
     Left out are members whose host is silent, has no service, or has data from before a restore. Of
-    a cluster that has not formed, only crashes count. Nothing is examined during a change or a
-    restore, when a member may be down for a moment.
+    a cluster that has not formed, only crashes are judged, and the other logs are just shown.
+    Nothing is examined during a change or a restore, when a member may be down for a moment.
     """
 
     def looks() -> Iterator[Awaitable[StartEvidence | None]]:
@@ -204,7 +204,7 @@ async def with_managed_starts(
                 or observed.data.cluster_id in former
             ):
                 continue
-            if not (desired and desired.exists) and not is_failing_first_start(observed):
+            if not (desired and desired.exists) and not isinstance(observed.marker, Known):
                 continue
             named = MemberLocation(host.name, {}, "", LogSource())
             restarts = observed.service.restarts >= MANY_RESTARTS and has_just_started(
@@ -222,19 +222,15 @@ async def with_managed_starts(
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
     if desired is None or desired.is_changing or desired.restoring:
         return evidence
-    if not (desired.exists or context.wanted.abilities.uses_ssh):
+    is_begun = any(each.kind is OperationKind.FIRST_START for each in desired.unfinished)
+    if not (desired.exists or is_begun):
         return evidence
     starts = tuple(filter(None, await asyncio.gather(*looks())))
     if not desired.exists:  # only why its first start fails; nothing is known to be lost
-        starts = tuple(
-            start for start in starts if isinstance(start.log, Known) and start.log.value.crash
-        )
+        crashed = tuple(x for x in starts if isinstance(x.log, Known) and x.log.value.crash)
+        blocks = (each.block for each in starts if each not in crashed)
+        evidence, starts = replace(evidence, first_starts=tuple(filter(None, blocks))), crashed
     return with_starts(evidence, starts)
-
-
-def is_failing_first_start(host: HostObservation) -> bool:
-    """Tell whether a member that we have set up for a first start has crashed already."""
-    return isinstance(host.marker, Known) and host.service.restarts > 0
 
 
 async def look_at_log(driver: Driver) -> StartEvidence:

@@ -42,6 +42,7 @@ from etcdpilot.observing.installed.own_machine import (
     members_at,
     one_of_each_cluster,
     serves,
+    without_rivals,
 )
 from etcdpilot.observing.installed.routes import address_of, distinct_url
 from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
@@ -265,7 +266,7 @@ def chosen_members(
     if named or (endpoints and not members[0].engine):
         return named or members
     for each in seen:
-        if len(clusters := one_of_each_cluster(each.members)) > 1:
+        if len(clusters := one_of_each_cluster(without_rivals(each.members))) > 1:
             raise SpecError(
                 f"{each.machine.name} has members of {len(clusters)} clusters.",
                 remedy=Remedy(
@@ -273,7 +274,7 @@ def chosen_members(
                     *map(choice_line, clusters),
                 ),
             )
-    return members
+    return without_rivals(members)
 
 
 def endpoints_for(members: Sequence[InstalledMember]) -> tuple[str, ...]:

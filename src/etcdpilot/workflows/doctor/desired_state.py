@@ -55,6 +55,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         exists=inputs.has_formed,
         being_destroyed=bool(destroying),
         restoring=restore.verb if restore else "",
+        unfinished=tuple(binding),
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(missing_or_old_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),

@@ -15,11 +15,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot import __version__
-from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
-    KEYS_DELETED,
     NO_RECENT_BACKUP,
     TIMER_CANNOT_NOTIFY,
     TIMER_CANNOT_START,
@@ -28,7 +26,7 @@ from etcdpilot.model.code_names import (
     TIMER_OVERDUE,
 )
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.findings import Finding, HealthQuestion, Severity
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.model.units import roughly
@@ -43,7 +41,6 @@ from etcdpilot.state.schedules import (
     own_job,
     own_timer,
 )
-from etcdpilot.state.upkeep import read_problems
 from etcdpilot.workflows.context.cluster_file import read_file
 
 if TYPE_CHECKING:
@@ -188,18 +185,6 @@ def timer_findings(
     return [finding for finding in findings if finding]
 
 
-def open_deletions(root: Path) -> list[Finding]:
-    """Return the timer's open warnings that nearly all keys were deleted. No probe shows that."""
-    troubles = (each.trouble for each in read_problems(StateFolder(root)).warnings)
-    return [
-        Finding(
-            x.code, x.severity, CLUSTER, x.what, str(x.why), x.remedy, denies=HealthQuestion.DATA
-        )
-        for x in troubles
-        if x.code == KEYS_DELETED
-    ]
-
-
 def with_timer_findings(
     diagnosis: Diagnosis, wanted: ClusterSpec, root: Path, *, by_timer: bool = False
 ) -> Diagnosis:
@@ -209,7 +194,6 @@ def with_timer_findings(
     """
     try:
         added = timer_findings(wanted, root, diagnosis.evidence.now, by_timer=by_timer)
-        added += open_deletions(root)
     except (EtcdpilotError, OSError):  # the diagnosis reports a state that cannot be read
         return diagnosis
     findings = list(diagnosis.findings)

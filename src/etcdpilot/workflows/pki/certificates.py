@@ -210,3 +210,11 @@ async def left_out_hosts(context: ClusterContext) -> LeftUnhealthy | None:
         f"The certificates of {listed(absent)} were not renewed, because the host is unreachable.",
         remedy=Remedy("Once it is reachable:", Command("pki renew")),
     )
+
+
+def other_places(chosen: SelectedCluster, client: IssuedClient) -> list[IssuedClient]:
+    """List the certificates with the name of this client that are watched in other directories."""
+    from etcdpilot.state.clients import issued_clients, place_of
+
+    named = (each for each in issued_clients(StateFolder(chosen.state)) if each.name == client.name)
+    return [each for each in named if place_of(each) != place_of(client)]

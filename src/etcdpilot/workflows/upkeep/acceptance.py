@@ -1,6 +1,7 @@
 """Records that a person lives with a warning, and takes that back."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -17,8 +18,13 @@ MOST_ACCEPTED = 200  # then the oldest is shown again
 LONGEST_REASON = 300
 
 
-def accept_warnings(root: Path, name: str, reason: str) -> list[AcceptedWarning]:
-    """Accept the open warnings with this name. Raise SpecError if there is none."""
+def accept_warnings(
+    root: Path, name: str, reason: str, *, always: bool = False
+) -> list[AcceptedWarning]:
+    """Accept the open warnings with this name. Raise SpecError if there is none.
+
+    With `always`, also accept all later ones with their codes.
+    """
     state, now = StateFolder(root), datetime.now(UTC)
     problems = read_problems(state)
     warnings = [each.trouble for each in (*problems.warnings, *problems.accepted)]
@@ -33,6 +39,8 @@ def accept_warnings(root: Path, name: str, reason: str) -> list[AcceptedWarning]
             why=f"Open warnings: {names(each.key for each in problems.warnings)}.",
             remedy=Remedy("To look for new ones:", Command("upkeep run --only doctor")),
         )
+    if always:
+        named += [replace(each, key=each.code) for each in named if each.code]
     new = {x.key: AcceptedWarning.of(x, now, reason[:LONGEST_REASON]) for x in named}
     end_if_dry(f"Would accept: {names(new)}.")
 

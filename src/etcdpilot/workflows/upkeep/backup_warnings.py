@@ -1,6 +1,7 @@
 """What the task `backup` learns from a new backup and its store, and `doctor` cannot see."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import dropwhile
 
@@ -11,7 +12,9 @@ from etcdpilot.backups.spared import mark_spared, read_spared
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Severity
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.maintenance import Task, Trouble
 from etcdpilot.model.spec.backups import FullerBackup
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -23,6 +26,7 @@ from etcdpilot.state.upkeep import ACCEPTED
 
 MANY_KEYS = 100  # from here on, a loss of nine tenths counts like that of all
 NOTABLY_MORE = 1.1  # times the keys: then a second backup of one deletion is spared too
+COMPARING_SECONDS = 120.0
 MOST_SPARED = 10  # of more open deletions, the smallest is dropped
 
 
@@ -31,9 +35,28 @@ async def store_warnings(
 ) -> tuple[Trouble, ...]:
     """Compare a new backup with the others. Call this before any of them is deleted."""
     stored = await backups(store, new.cluster)
-    deletions = list(deleted_keys(new, stored, state, await read_spared(stored)))
+    marked = await read_spared(stored)
+    put_back = [x.name for x in state.read(FULLER_BACKUPS) if await is_put_back(new, x, store)]
+    deletions = list(deleted_keys(new, stored, state, marked, put_back))
     await mark_spared(stored, state.read(FULLER_BACKUPS))
     return (*other_sites(new, stored.attribution), *deletions)
+
+
+async def is_put_back(new: Manifest, fuller: FullerBackup, store: SnapshotStore) -> bool:
+    """Tell whether the new backup has each key of the spared one. Their number proves nothing."""
+    from etcdpilot.backups.verification import snapshot_named
+    from etcdpilot.observing.keys.key_counts import count_differences
+
+    if fuller.is_accepted or new.keys < fuller.keys:
+        return False
+    with suppress(EtcdpilotError, OSError):  # such as a key that this machine does not have
+        async with (
+            snapshot_named(fuller.name, store, new.cluster) as before,
+            snapshot_named(new.name, store, new.cluster) as after,
+        ):
+            counts = await count_differences(before.path, after.path, seconds=COMPARING_SECONDS)
+            return isinstance(counts, Known) and not counts.value.lost
+    return False
 
 
 def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
@@ -60,11 +83,15 @@ def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
 
 
 def deleted_keys(
-    new: Manifest, stored: StoredBackups, state: StateFolder, marked: Sequence[FullerBackup] = ()
+    new: Manifest,
+    stored: StoredBackups,
+    state: StateFolder,
+    marked: Sequence[FullerBackup] = (),
+    put_back: Collection[str] = (),
 ) -> Iterator[Trouble]:
     """Report that nearly all keys are gone, and keep the backup that has them.
 
-    Only a person ends this: keys that are written later need not be the deleted ones.
+    This ends with a person's word, a restore, or when all its keys were `put_back`.
     """
     noted, accepted = state.read(FULLER_BACKUPS), {each.key for each in state.read(ACCEPTED)}
     continued = continued_revisions(state)
@@ -72,7 +99,8 @@ def deleted_keys(
     candidates = {each.name: each for each in (*new_ones, *marked, *noted)}
     undecided, given_up = [], []
     for each in candidates.values():
-        if each.is_accepted or f"{KEYS_DELETED} {each.name}" in accepted:
+        is_accepted = not accepted.isdisjoint((KEYS_DELETED, f"{KEYS_DELETED} {each.name}"))
+        if each.is_accepted or is_accepted or each.name in put_back:
             if stored.manifest(each.name):
                 given_up.append(replace(each, is_accepted=True))
         elif not is_restored(new, each, continued):
@@ -123,8 +151,9 @@ def deletion_warning(new: Manifest, fuller: FullerBackup) -> Trouble:
         Command("backup diff {} --summary", fuller.name),
         "To get them back, and give up what was written since:",
         Command("restore {}", fuller.name),
-        "If they were deleted on purpose, or you have put them back:",
+        "If they were deleted on purpose:",
         Command("upkeep accept {} {}", KEYS_DELETED, fuller.name),
+        "Add --always if that is normal here, as with a queue.",
     )
     return lasting_warning(KEYS_DELETED, fuller.name, what, why, remedy)
 
@@ -159,6 +188,10 @@ def emptied_backups(
             break
     fullest = max(recent, key=lambda each: each.keys)
     emptied = [fullest] if is_emptied(new, fullest) else []
+    if emptied and timeline_of(fullest) != timeline_of(new):
+        # A restore has emptied it. The last backup before that has the writes up to its end.
+        before_restore = [x for x in stored.sound if timeline_of(x) == timeline_of(fullest)][-1]
+        emptied = [before_restore] if is_emptied(new, before_restore) else emptied
     adds_little = bool(emptied) and peak.keys <= fullest.keys * NOTABLY_MORE
     if is_emptied(new, peak) and not is_emptied(last, peak) and not adds_little:
         emptied.append(peak)

@@ -1,8 +1,8 @@
 """The open problems for those who look at a cluster more often than its timer does."""
 
 from contextlib import suppress
+from pathlib import Path
 
-from etcdpilot.diagnosing.upkeep_result import doctor_result
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.maintenance import UpkeepRecord
@@ -10,7 +10,6 @@ from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.upkeep.overview import with_timer_problems
 
 
 def current_problems(
@@ -21,6 +20,9 @@ def current_problems(
     A check that only this look has skipped opens no problem: the timer decides whether that lasts.
     A cluster that a file has `described` can also have problems with its timer.
     """
+    from etcdpilot.diagnosing.upkeep_result import doctor_result  # `doctor` has to be quick
+    from etcdpilot.workflows.upkeep.overview import with_timer_problems
+
     record = UpkeepRecord()
     accepted: tuple[AcceptedWarning, ...] = ()
     with suppress(EtcdpilotError):  # the diagnosis reports a state that cannot be read
@@ -32,3 +34,16 @@ def current_problems(
             updated = with_timer_problems(updated, described, diagnosis.evidence.now)
     skipped = {each.key for each in updated.open_problems if each.trouble.is_skipped_check}
     return ProblemList.of(updated.without_problems(skipped - recorded), accepted)
+
+
+def with_open_problems(diagnosis: Diagnosis, root: Path) -> Diagnosis:
+    """Add what the maintenance has found, and the diagnosis could not decide."""
+    state = StateFolder(root)
+    try:
+        if not state.read(TASKS).open_problems:
+            return diagnosis
+    except (EtcdpilotError, OSError):  # the diagnosis reports a state that cannot be read
+        return diagnosis
+    from etcdpilot.diagnosing.recorded_problems import with_recorded_problems
+
+    return with_recorded_problems(diagnosis, current_problems(state, diagnosis))
