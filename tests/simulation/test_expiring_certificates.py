@@ -146,7 +146,7 @@ def test_upkeep_names_the_hosts_whose_certificates_it_has_not_seen(begin):
     user.world.power_off(user.world.machines[PATRONI_HOST])
     upkeep = user.type(UPKEEP)
     assert upkeep.code == 1 and f"not checked: patroni on {PATRONI_HOST}" in upkeep.text
-    assert f"certificates of patroni on {PATRONI_HOST}" in user.type("doctor").text
+    assert f"certificates of patroni on {PATRONI_HOST}" in user.type("doctor --details").text
 
 
 @pytest.mark.parametrize("is_ours", [True, False])

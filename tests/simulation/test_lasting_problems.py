@@ -91,6 +91,7 @@ def test_a_forgotten_rotation_becomes_a_warning(begin):
     must(user, DOCTOR)
     assert "TOOL-009 cluster rotation" not in open_problems(user)
     wait(user, 4)
+    must(user, "backup save")
     must(user, DOCTOR)
     assert "TOOL-009 cluster rotation" in open_problems(user)
 

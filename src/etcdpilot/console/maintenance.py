@@ -11,6 +11,7 @@ from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, indented, mark, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
+from etcdpilot.model.code_names import KEYS_DELETED
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,
@@ -120,7 +121,12 @@ def acceptance_text(
     if is_undone:
         return Remedy("No longer accepted:", *lines)
     undo = Command("upkeep accept {} --undo", list(words))
-    return Remedy("Accepted:", *lines, "To take that back:", undo)
+    accepted = Remedy("Accepted:", *lines, "To take that back:", undo)
+    keys = [each.key for each in warnings]
+    if keys[0].startswith(f"{KEYS_DELETED} ") and KEYS_DELETED not in keys:
+        always = Command("upkeep accept {} --always", KEYS_DELETED)
+        return Remedy(accepted, "If such deletions are normal here, as with a queue:", always)
+    return accepted
 
 
 def status_text(

@@ -27,14 +27,15 @@ def block_texts(
     """Yield a paragraph for each fault, or with `details` for each member.
 
     `above` has the findings on the same screen. A log that they quote whole is not repeated. If
-    the fault `is_explained`, only the last warning is shown beside the errors.
+    the fault `is_explained`, only the last warning is shown beside the errors, and the findings
+    have said what matters of its files.
     """
     for alike in [[each] for each in blocks] if details else alike_blocks(blocks):
         block = alike[0]
         if not details and all(len(x.text) > 20 and x.text in above for x in block.log.latest):
             block = replace(block, log=replace(block.log, latest=()))
         if is_explained and not details:
-            block = replace(block, log=with_last_warning(block.log))
+            block = replace(block, log=with_last_warning(block.log), files=())
         rows = rows_of(block, now, details=details)
         if rows:
             title = click.style(wrapped("", f"{title_of(alike)}:"), bold=True)

@@ -45,10 +45,9 @@ def start_steps(
         return Fix(with_edits(manager, edits))
     examination = member.examination
     if isinstance(manager, Supervisord) and examination.idle_manager:
-        daemon = Command.shell("systemctl restart {}", examination.supervisor_unit)
-        if not examination.supervisor_unit:
-            daemon = Command.shell("supervisord -c {}", manager.config)
-        return Fix(daemon.doing(Act.START))
+        if unit := examination.supervisor_unit:
+            return Fix(Command.shell("systemctl restart {}", unit).doing(Act.START))
+        return Fix(Command.shell("supervisord -c {}", manager.config).doing(Act.START))
     if isinstance(manager, Supervisord) and (is_edited or examination.has_pending_edit):
         return Fix(manager.with_changes)
     if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):

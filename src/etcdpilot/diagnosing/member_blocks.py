@@ -8,7 +8,13 @@ from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.differences import differences_of_member
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.pod_blocks import with_pod_blocks
-from etcdpilot.diagnosing.start_faults import member_for
+from etcdpilot.diagnosing.start_faults import (
+    FailedMember,
+    failed_member,
+    is_full,
+    member_for,
+    wrong_owner,
+)
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.redaction import HIDDEN, is_public, redacted, redacted_command
@@ -47,9 +53,17 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
         name = member.name if member and member.entry and member.entry.name else seen.location.name
         block = replace(seen.block or MemberBlock(""), member=redacted(name))
         block = replace(block, probes=failed_checks(installed))
-        if not (member and standing(member, evidence).works) or keeps_crashing(seen):
-            differences = differences_of_member(seen, installed, evidence)
-            yield replace(block, differences=differences, settings=settings_of(installed))
+        works = member and standing(member, evidence).works
+        if works and seen.runs is False and installed and installed.options:
+            # With the options of another member, it is taken for that one.
+            block, works = replace(block, member=redacted(installed.host or name)), False
+        if not works or keeps_crashing(seen):
+            yield replace(
+                block,
+                files=tuple(map(redacted, remarks_on_host(failed_member(seen, evidence)))),
+                differences=differences_of_member(seen, installed, evidence),
+                settings=settings_of(installed),
+            )
         elif block.probes or (block.manager and not block.manager.runs):
             yield MemberBlock(
                 block.member, None, block.manager, block.probes, command=block.command
@@ -57,6 +71,23 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
     for each in unexamined:
         if probes := failed_checks(each):
             yield MemberBlock(redacted(each.name), probes=probes)
+
+
+def remarks_on_host(member: FailedMember) -> Iterator[str]:
+    """Say what a listing of its files, its data and its ports shows, unless that is as usual."""
+    seen, data = member.examination, member.location.data
+    yield from dict.fromkeys(f"{each.path} {each.problem}" for each in seen.bad_files)
+    yield from (each.sentence for each in member.data.damage)
+    if member.is_empty and member.log.has_served:
+        yield f"its data in {data} is gone"
+    if owner := wrong_owner(member):
+        yield owner
+    if seen.is_read_only:
+        yield f"the file system of {data} is read-only"
+    if is_full(seen):
+        yield f"the disk of {data} is full"
+    for address, program in (seen.listeners or ()) if seen.runs is False else ():
+        yield f"{address} is in use by {program or 'another program'}"
 
 
 def settings_of(member: InstalledMember | None) -> tuple[str, ...]:

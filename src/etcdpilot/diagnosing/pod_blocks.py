@@ -72,13 +72,14 @@ def block_of_pod(pod: PodReport, pods: PodsEvidence) -> MemberBlock:
     elif pod.message:
         manager = ManagerReport("Kubernetes", True, error=QuotedLine(redacted(pod.message)))
     is_updated = pods.rollout is not None and pod.name in pods.rollout.updated
+    new_image = RecentChange(ChangedPart.IMAGE, redacted(pod.image), pod.created)
     return MemberBlock(
         redacted(pod.member),
         ProcessReport(redacted(state), end.code if end else None, None, pod.restarts, since),
         manager,
         pod.failed_probes,
         pod.excerpt,
-        (RecentChange(ChangedPart.IMAGE, redacted(pod.image), pod.created),) if is_updated else (),
+        changes=(new_image,) if is_updated else (),
         command=pod.command,
     )
 

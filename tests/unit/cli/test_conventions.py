@@ -32,6 +32,7 @@ MEANINGS = {
     "--data-dir": "data directory",
     "--decrypt-with": "private (recovery )?key",
     "--depth": "levels of the tree|parts of a key",
+    "--details": "also print|print each step",
     "--dry-run": "change nothing",
     "--endpoints": "client URLs",
     "--etcd-dir": "directory (with|that contains) etcd",

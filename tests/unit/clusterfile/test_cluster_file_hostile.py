@@ -46,6 +46,7 @@ SAMPLE: dict[str, Any] = {
             "user": "admin",
             "port": "22",
             "identity": "~/.ssh/id_ed25519",
+            "sudo-password-file": "~/.ssh/sudo-password",
             "host-keys": "strict",
             "jump": "me@bastion.example.com:22",
         },
@@ -171,6 +172,7 @@ SAMPLE: dict[str, Any] = {
                 "user": "admin",
                 "port": "22",
                 "identity": "~/.ssh/id_ed25519",
+                "sudo-password-file": "~/.ssh/sudo-password",
                 "host-keys": "strict",
                 "jump": "me@bastion.example.com:22",
             },
@@ -518,7 +520,7 @@ def names_local_file(path: Path) -> bool:
         case (
             ("tls", "given", _)
             | ("tls", "signer", *_, "cert" | "key")
-            | (*_, "ssh", "identity")
+            | (*_, "ssh", "identity" | "sudo-password-file")
             | ("backup" | "state", *_, "credentials-file" | "ca-file")
             | ("adopted", "ca-key-file")
             | ("hosts", "kubernetes", "kubeconfig")

@@ -997,9 +997,10 @@ def test_certificates_are_looked_at_again_after_five_minutes() -> None:
 
 
 def test_every_rule_is_tested_with_a_fault() -> None:
-    """Except the rules in machines.py, which belong to `check hosts`."""
+    """Except the rules of `check hosts`, which test_preconditions.py has."""
     files = set(Path(diagnosing.__path__[0]).glob("*.py"))
-    texts = "".join(path.read_text() for path in files if path.name != "machines.py")
+    of_hosts = ("machines.py", "preconditions.py")
+    texts = "".join(path.read_text() for path in files if path.name not in of_hosts)
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {SERVES_OTHER_CERTIFICATE}
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
     rules -= {"TLS-010", "TLS-021"}  # likewise; see the next test

@@ -34,6 +34,7 @@ EXEMPT = {
         "applying/consumers.py": "systemctl stop",
         "cli/destroy.py": "mv",
         "diagnosing/client_paths.py": "on the primary first",
+        "diagnosing/kubeadm_nodes.py": "mv {} {}/",
         "diagnosing/moved_nodes.py": "mv --backup",
         "model/reports/disk_fillers.py": "rm -r",
         "model/spec/managers.py": "delete node",

@@ -121,6 +121,7 @@ class MemberBlock:
     manager: ManagerReport | None = None
     probes: tuple[FailedProbe, ...] = ()
     log: LogExcerpt = NO_EXCERPT
+    files: tuple[str, ...] = ()  # what is remarkable about its files, its data and its ports
     changes: tuple[RecentChange, ...] = ()  # the newest first
     differences: tuple[UnlikeSetting, ...] = ()
     settings: tuple[str, ...] = ()  # those about etcd of k3s or RKE2, each with its file
@@ -187,6 +188,8 @@ def rows_of(block: MemberBlock, now: datetime | None, *, details: bool = False) 
     rows += (Row("Probe", f"{x.name}: {words.line(x.output)}") for x in block.probes)
     rows += words.lines("First", block.log.first)
     rows += words.lines("Latest" if block.log.first else "Log", block.log.latest)
+    if block.files:
+        rows.append(Row("Host", words.some(block.files, MOST_CHANGES)))
     if block.changes:
         rows.append(
             Row("Changed", words.some(list(map(words.change, block.changes)), MOST_CHANGES))

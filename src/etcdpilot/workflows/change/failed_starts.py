@@ -75,14 +75,16 @@ async def with_installed_starts(
 ) -> ClusterEvidence:
     """Examine the logs and data of external members, and add the result to the evidence.
 
-    A member is examined fully if it does not work, has just started, or is alone although its
-    options name peers. The others get a quick probe.
+    A member is examined fully if it does not work, has just started, has the name of another, or is
+    alone although its options name peers. The others get a quick probe.
     """
     member_probes, server_probes = [], []
     for etcd in members_with_shell(evidence):
         asked = locate_member(etcd)
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
+        has_namesake = sum(each.name == etcd.name for each in evidence.installed) > 1
         is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
+        is_due = is_due or has_namesake
         probe = look if is_due else glance
         member_probes.append(probe(etcd.machine.run, asked, evidence, earlier))
         if isinstance(etcd.manager, Embedded) and not etcd.log.unit and works(asked, evidence):

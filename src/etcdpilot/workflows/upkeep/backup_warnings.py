@@ -153,7 +153,6 @@ def deletion_warning(new: Manifest, fuller: FullerBackup) -> Trouble:
         Command("restore {}", fuller.name),
         "If they were deleted on purpose:",
         Command("upkeep accept {} {}", KEYS_DELETED, fuller.name),
-        "Add --always if that is normal here, as with a queue.",
     )
     return lasting_warning(KEYS_DELETED, fuller.name, what, why, remedy)
 

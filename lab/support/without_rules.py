@@ -9,10 +9,10 @@ from dataclasses import replace
 
 from etcdpilot.__main__ import run
 from etcdpilot.catalog import lookup
-from etcdpilot.diagnosing import membership, rules, start_faults
+from etcdpilot.diagnosing import identity, membership, rules, start_faults
 from etcdpilot.model.reports.evidence import ClusterEvidence
 
-SYMPTOMS = (membership.down, membership.without_majority, membership.never_started)
+SYMPTOMS = (*identity.RULES, membership.down, membership.without_majority, membership.never_started)
 
 
 def only_symptoms(evidence: ClusterEvidence) -> list:
