@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 from collections.abc import Iterator
 
 from etcdpilot.console.text import clean
@@ -11,6 +12,7 @@ from etcdpilot.libs.kubernetes.secrets import is_secret
 from etcdpilot.model.units import size
 
 HIDDEN = "a Secret: --secrets shows it"
+JSON_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*+"|\[\s*\]|\{\s*\}|[][{},:]|[^][{},:"\s]+')
 
 
 def read(kv: KeyValue, *, secrets: bool) -> tuple[KubernetesObject | None, bool]:
@@ -58,9 +60,25 @@ def plain_lines(value: bytes) -> Iterator[str]:
         return
     if value[:1] in (b"{", b"["):
         try:
-            decoded = json.dumps(json.loads(decoded), indent=2, ensure_ascii=False)
+            json.loads(decoded)
+            decoded = "".join(indented_json(decoded))
         except (ValueError, RecursionError):
             pass
     yield from (
         clean(line) for line in decoded.split("\n")[: -1 if decoded.endswith("\n") else None]
     )
+
+
+def indented_json(text: str) -> Iterator[str]:
+    """Yield the pieces of valid JSON with new whitespace. Numbers and repeated fields stay."""
+    depth = 0
+    for token in (match[0] for match in JSON_TOKEN.finditer(text)):
+        depth += (token in ("{", "[")) - (token in ("}", "]"))
+        if token in ("{", "[", ","):
+            yield f"{token}\n{'  ' * depth}"
+        elif token in ("}", "]"):
+            yield f"\n{'  ' * depth}{token}"
+        elif token == ":":
+            yield ": "
+        else:
+            yield token[0] + token[-1] if token[0] in "{[" else token

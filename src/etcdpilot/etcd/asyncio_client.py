@@ -72,9 +72,11 @@ class Client(core.CoreClient, Kv):
         """`async with client.lead("scheduler", "host-1"):` runs the block while we are the leader.
 
         The rest is as for `lock`. Others read `value` with `leader` and `leaders`, or with `etcdctl
-        elect --listen NAME`.
+        elect --listen NAME`. After Lost, the next `lead` waits through an outage.
         """
-        return self.lock(name, ttl=ttl, wait=wait, value=value)
+        from etcdpilot.etcd.claims import Lock
+
+        return Lock(self, name, value, ttl, wait, is_election=True)
 
     async def leader(self, name: str, *, timeout: float | None = None) -> KeyValue | None:
         """The key of the leader, or of the lock's owner. None if there is none."""

@@ -53,10 +53,13 @@ class Held:
 class LockClaim:
     """One client's place in the queue for a lock."""
 
-    def __init__(self, client: CoreClient, name: str, value: str | bytes, ttl: int) -> None:
+    def __init__(
+        self, client: CoreClient, name: str, value: str | bytes, ttl: int, is_election: bool = False
+    ) -> None:
         self._client, self._name, self._value, self._ttl = client, name, value, ttl
-        self._prefix = queue_of(name)
-        self._queued = False
+        self._prefix, self._is_election = queue_of(name), is_election
+        # A leader that was lost in an outage waits like the other candidates.
+        self._queued = is_election and name in client._lost_elections
         self._holder = b""  # its key, when we began to wait
         self._cleanup = AsyncExitStack()
 
@@ -75,6 +78,7 @@ class LockClaim:
                         if held is not None and not lease.over:
                             guard = self._client._calls.spawn(self._notice_deletion(held, lease))
                             stack.callback(guard.cancel)
+                            stack.callback(self._note_loss, lease)
                             HELD_HERE.add(held.key.encode())
                             stack.callback(HELD_HERE.discard, held.key.encode())
                             self._cleanup = stack.pop_all()
@@ -86,6 +90,11 @@ class LockClaim:
                     if until is not None and asyncio.get_running_loop().time() > until:
                         raise self._too_late() from None
                     await asyncio.sleep(PAUSE)
+
+    def _note_loss(self, lease: KeptLease) -> None:
+        self._client._lost_elections.discard(self._name)
+        if self._is_election and lease.over:
+            self._client._lost_elections.add(self._name)
 
     async def release(self) -> None:
         """Give the lock to the next client in the queue. If no member answers, that one gets it
@@ -245,17 +254,25 @@ class Lock:
     """
 
     def __init__(
-        self, client: CoreClient, name: str, value: str | bytes, ttl: int, wait: float | None
+        self,
+        client: CoreClient,
+        name: str,
+        value: str | bytes,
+        ttl: int,
+        wait: float | None,
+        is_election: bool = False,
     ) -> None:
         self._client, self._name, self._value = client, name, value
-        self._ttl, self._wait = ttl, wait
+        self._ttl, self._wait, self._is_election = ttl, wait, is_election
         self._claim: LockClaim | None = None
         self._block: CancelWhen | None = None
 
     async def __aenter__(self) -> Held:
         if self._claim is not None:
             raise RuntimeError(f"this lock is in use; make another: client.lock({self._name!r})")
-        self._claim = claim = LockClaim(self._client, self._name, self._value, self._ttl)
+        self._claim = claim = LockClaim(
+            self._client, self._name, self._value, self._ttl, self._is_election
+        )
         try:
             held = await claim.acquire(self._wait)
         except BaseException:

@@ -77,6 +77,7 @@ class CoreClient:
     def _assemble(self, calls: Calls, *, secure: bool) -> None:
         self._calls, self._secure = calls, secure
         self._pinned: dict[Endpoint, Self] = {}
+        self._lost_elections: set[str] = set()  # by name, until this client leads again
 
     # Each part is imported when it is first used: a command needs one or two of them.
 

@@ -412,8 +412,10 @@ class SyncClient(SyncPart):
         """
         return SyncLock(self._hold, (name, value, ttl, wait), {})  # type: ignore[arg-type]
 
-    def _hold(self, name: str, value: str | bytes, ttl: int, wait: float | None) -> Iterator[Held]:
-        claim = LockClaim(self._wrapped, name, value, ttl)
+    def _hold(
+        self, name: str, value: str | bytes, ttl: int, wait: float | None, is_election: bool = False
+    ) -> Iterator[Held]:
+        claim = LockClaim(self._wrapped, name, value, ttl, is_election)
         held = self._worker.run(claim.acquire(wait))
         locks = self._worker.held  # the block may end in another thread
         locks.append(held)
@@ -430,8 +432,8 @@ class SyncClient(SyncPart):
         self, name: str, value: str | bytes = "", *, ttl: int = 10, wait: float | None = None
     ) -> AbstractContextManager[Held]:
         """`with client.lead("scheduler", "host-1"):` runs the block while we are the leader. The
-        rest is as for `lock`."""
-        return self.lock(name, ttl=ttl, wait=wait, value=value)
+        rest is as for `lock`. After Lost, the next `lead` waits through an outage."""
+        return SyncLock(self._hold, (name, value, ttl, wait, True), {})  # type: ignore[arg-type]
 
     def leaders(self, name: str) -> Iterator[KeyValue | None]:
         """The leader's key now and after each change. None while there is no leader."""

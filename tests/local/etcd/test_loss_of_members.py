@@ -10,6 +10,7 @@ from functools import partial
 
 import pytest
 
+from etcdpilot import Client, Lost
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Put
@@ -464,3 +465,27 @@ async def test_a_watch_continues_after_its_member_was_suspended(
     stored = await client.kv.range("still/", prefix=True)
     assert [event.revision for event in got] == sorted({event.revision for event in got})
     assert {event.kv.key for event in got} == {kv.key for kv in stored.kvs}
+
+
+async def test_a_lost_leader_waits_through_an_outage_and_a_new_candidate_does_not(
+    cluster: RawCluster,
+) -> None:
+    async def lead_again() -> int:
+        async with etcd.lead("scheduler", ttl=2) as held:
+            return held.revision
+
+    async with Client(cluster.endpoints, tls_of(cluster), timeout=1) as etcd:
+        with pytest.raises(Lost):
+            async with etcd.lead("scheduler", ttl=2) as first:
+                for member in cluster.members.values():
+                    member.kill()
+                await asyncio.sleep(60)
+        again = asyncio.create_task(lead_again())
+        for _ in range(2):
+            with pytest.raises(Unavailable):
+                async with etcd.lead("other"):
+                    pass
+        assert not again.done()
+        cluster.start()
+        await cluster.up()
+        assert await asyncio.wait_for(again, 60) > first.revision

@@ -70,8 +70,10 @@ async def test_it_shows_asks_and_can_be_taken_back(
     done = run(etcd_cluster, "kv", "undo", "/u/", "--revision", before, "--yes")
     assert await present(client) == {"changed": "1", "deleted": "1", "same": "1"}
     advice = shlex.split(done.stderr.decode().splitlines()[-1])
+    await client.kv.compact(await write(client, later="3"))
     run(etcd_cluster, *advice[1:], "--yes")
-    assert await present(client) == after
+    assert await present(client) == after | {"later": "3"}
+    await client.kv.delete("/u/later")
     words = ("undo", "/u/", "--backup", str(tmp_path / "before.db"), "--only-missing", "-o", "json")
     assert json.loads(kv(etcd_cluster, *words, "--yes"))["changed"] == 1
     assert await present(client) == after | {"deleted": "1"}
@@ -232,3 +234,13 @@ async def test_ten_thousand_deletes_are_undone_while_others_write(
         await asyncio.sleep(0.01)
     assert b"keys changed" in await undoing
     assert theirs and await present(client) == dict.fromkeys(names, "old") | theirs
+
+
+async def test_an_import_counts_the_values_that_it_overwrites(
+    etcd_cluster: LocalCluster, client: CoreClient
+) -> None:
+    await write(client, same="1", changed="1", deleted="1")
+    export = kv(etcd_cluster, "export", "/u/")
+    await write(client, changed="2")
+    await client.kv.delete("/u/deleted")
+    assert b"3 keys written    1 had another value" in kv(etcd_cluster, "import", "-", stdin=export)

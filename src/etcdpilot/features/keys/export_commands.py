@@ -141,10 +141,11 @@ def import_(
         )
     if where.call.wants_json:
         counts = {"written": done.written, "same": done.same, "without_lease": done.leaseless}
-        click.echo(document.dump(counts))
+        click.echo(document.dump({**counts, "overwritten": done.overwritten}))
         return
     click.echo(
         f"{plural(done.written, 'key')} written"
+        + (f"    {done.overwritten} had another value" if done.overwritten else "")
         + (f"    {done.same} already existed" if done.same else "")
     )
     if done.leaseless:

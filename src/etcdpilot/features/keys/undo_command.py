@@ -6,6 +6,7 @@ import asyncio
 import sys
 from collections import Counter
 from collections.abc import Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -25,6 +26,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.past import PastState
     from etcdpilot.workflows.keys.undo import KeyUndo, UndoPlan
 
@@ -37,7 +39,7 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @click.argument("names", metavar="PREFIX", nargs=-1, type=click.UNPROCESSED)
 @at_option("Undo the changes after", "--since", "--at")
 @click.option("--revision", type=click.IntRange(1), help="Go back to this revision.")
-@BACKUP(help="Go back to the keys of this backup.")
+@BACKUP(help="Go back to the keys of this backup, or to those that an earlier `kv undo` has saved.")
 @flag("--only-missing", help="Bring back deleted keys, and change no other.")
 @flag("--drop-leases", help="Also write keys whose lease has ended. They never expire.")
 @flag("--include-leased", help="Also change leased keys, such as held locks.")
@@ -77,24 +79,24 @@ def undo(
     if at is not None:
         one_moment(at, revision, backup)
     past = PastState(where, at, backup, ignore_hash)
-    work = asyncio.run(carry_out(past, only(names, "undo"), revision or 0, options, dry_run))
+    work, saved = asyncio.run(carry_out(past, only(names, "undo"), revision or 0, options, dry_run))
     if where.call.wants_json:
-        click.echo(documents.dump(undo_document(work, dry_run)))
+        click.echo(documents.dump(undo_document(work, dry_run) | {"saved": saved}))
     elif work.plan.reversals and not dry_run:
-        show_result(work)
+        show_result(work, saved)
     sys.exit(1 if work.left_out else 0)
 
 
 async def carry_out(
     past: PastState, prefix: bytes, revision: int, options: dict[str, bool], dry_run: bool
-) -> KeyUndo:
+) -> tuple[KeyUndo, Path | None]:
+    """Return the work, and the file with the keys that it has replaced."""
     from etcdpilot.console.dialog import confirm, wait_for_answer
     from etcdpilot.features.keys import views
-    from etcdpilot.features.keys.past import keys_then
-    from etcdpilot.features.keys.queries import KeySelection
-    from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
+    from etcdpilot.features.keys.undo_copies import keep_replaced
+    from etcdpilot.workflows.keys.undo import KeyUndo
 
-    call, is_agreed = past.where.call, False
+    call, is_agreed, saved = past.where.call, False, None
 
     async def agree() -> None:
         nonlocal is_agreed
@@ -103,28 +105,21 @@ async def carry_out(
         is_agreed = True
 
     def how_to_continue() -> Remedy:
-        """With the revision, because `10m` and `latest` move on."""
-        again = Command("kv undo {}", prefix).option("--store", past.where.store)
-        if past.backup is not None:
-            again = again.plus("--backup {}", past.backup)
-        if past.backup is None or revision:
-            again = again.plus("--revision {}", revision or earlier.header.revision)
-        switches = options | {"ignore_hash": past.ignore_hash}
-        flags = [f"--{name.replace('_', '-')}" for name, is_on in switches.items() if is_on]
+        again = repetition(past, prefix, revision, earlier, options)
         done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed."
-        return Remedy(f"{done} To continue:", again.plus("{}", [*flags, *key_options()]))
+        go_on = Remedy(f"{done} To continue:", again)
+        return Remedy(way_back(plan, saved) if saved else None, go_on)
 
     counter = views.Counter(call.wants_json)
     async with past.where.client() as client:
-        await past.limit_to_cluster(client, prefix)
-        async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
-            plan = await plan_undo(client, prefix, earlier.kvs, **options)
+        plan, earlier = await planned(past, client, prefix, revision, options)
         if call.prints_text or not (dry_run or call.yes):
             lines = plan_lines(plan, None if dry_run else MOST_SHOWN)
             click.echo("\n".join(lines), err=call.wants_json)
         work = KeyUndo(client, plan, lambda done: counter.show(done, len(plan.reversals)))
         try:
             if plan.reversals and not dry_run:
+                saved = await keep_replaced(plan, past.where, client)
                 await work.run(agree)
         except ClusterFailed as error:
             error.advice = Remedy(error.advice, how_to_continue())
@@ -140,7 +135,42 @@ async def carry_out(
             sys.exit(130)
         finally:
             counter.end()
-    return work
+            if saved and not is_agreed:
+                saved.unlink()
+    return work, saved
+
+
+def repetition(
+    past: PastState, prefix: bytes, revision: int, reached: int, options: dict[str, bool]
+) -> Command:
+    """Return this command with the revision that it has reached, because `10m` moves on."""
+    again = Command("kv undo {}", prefix).option("--store", past.where.store)
+    if past.backup is not None:
+        again = again.plus("--backup {}", past.backup)
+    if past.backup is None or revision:
+        again = again.plus("--revision {}", revision or reached)
+    switches = options | {"ignore_hash": past.ignore_hash}
+    flags = [f"--{name.replace('_', '-')}" for name, is_on in switches.items() if is_on]
+    return again.plus("{}", [*flags, *key_options()])
+
+
+async def planned(
+    past: PastState, client: CoreClient, prefix: bytes, revision: int, options: dict[str, bool]
+) -> tuple[UndoPlan, int]:
+    """Return the plan, and the revision to which it goes back if that is known."""
+    from etcdpilot.backups.replaced_keys import ENDING
+    from etcdpilot.features.keys.past import keys_then
+    from etcdpilot.features.keys.queries import KeySelection
+    from etcdpilot.features.keys.undo_copies import plan_way_back
+    from etcdpilot.workflows.keys.undo import plan_undo
+
+    if past.backup and past.backup.endswith(ENDING):
+        if revision:
+            raise SpecError(f"{past.backup} has no revisions.", remedy="Leave out --revision.")
+        return await plan_way_back(Path(past.backup), prefix, past.where, client, options), 0
+    await past.limit_to_cluster(client, prefix)
+    async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
+        return await plan_undo(client, prefix, earlier.kvs, **options), earlier.header.revision
 
 
 def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
@@ -167,13 +197,28 @@ def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
     return lines
 
 
-def show_result(work: KeyUndo) -> None:
+def show_result(work: KeyUndo, saved: Path | None) -> None:
     click.echo(f"{plural(len(work.undone), 'key')} changed")
     for why, keys in work.left_out.items():
         click.echo(f"! {why}: {some_of(keys)}")
     if work.undone:
-        back = Command("kv undo {} --revision {}", work.plan.prefix, work.plan.revision)
-        say(Remedy("To take this back, with all later changes of that prefix:", back), err=True)
+        say(way_back(work.plan, saved), err=True)
+
+
+def way_back(plan: UndoPlan, saved: Path | None) -> Remedy:
+    """Word the command that gives the replaced keys their values again."""
+    if saved is None:
+        back = Command("kv undo {} --revision {}", plan.prefix, plan.revision)
+        return Remedy("To take this back before a compaction, with all later changes:", back)
+    back = Command("kv undo {} --backup {}", plan.prefix, saved).plus("{}", decryption_options())
+    return Remedy("To take this back:", back)
+
+
+def decryption_options() -> list[str]:
+    """Repeat --decrypt-with: the replaced keys are encrypted like the backups."""
+    from etcdpilot.backups.keyring import KEY_FILES
+
+    return [word for file in KEY_FILES.get() for word in ("--decrypt-with", file)]
 
 
 def some_of(keys: Sequence[bytes]) -> str:

@@ -5,7 +5,7 @@ again is missing as before. So a watch runs meanwhile, and such a key is left ou
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.etcd.client import CoreClient
@@ -70,12 +70,18 @@ async def plan_undo(
     only_missing: bool,
     drop_leases: bool,
     include_leased: bool = False,
+    only_keys: Container[bytes] | None = None,
 ) -> UndoPlan:
-    """`earlier`: in the order of bytes. Only the keys that differ stay in memory."""
+    """`earlier`: in the order of bytes. Only the keys that differ stay in memory.
+
+    With `only_keys`, all other keys below the prefix stay as they are.
+    """
     revision = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
     is_alive = {0: True}
     reversals, expired, leased = [], [], []
     async for each in side_by_side(client.kv.scan(prefix, revision=revision), earlier):
+        if only_keys is not None and each.key not in only_keys:
+            continue
         if (only_missing and each.now) or is_same(each.now, each.earlier):
             continue
         if each.lease not in is_alive:

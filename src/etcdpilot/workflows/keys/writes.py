@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2Directory
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
+from etcdpilot.etcd.errors import Denied, EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd.answers import Header, Lease, RangeResult
+from etcdpilot.model.etcd.answers import Header, Lease, PutResult, RangeResult
 from etcdpilot.model.etcd.v2_api import V2Logins
 
 # etcd's own limits are 128 operations a transaction and 1.5 MiB a request, unless its options say
@@ -50,6 +50,7 @@ class Imported:
     once."""
 
     written: int = 0
+    overwritten: int | None = 0  # of those, with another value; None if this user may not read them
     same: int = 0
     leaseless: int = 0
     expected: int = 0
@@ -173,13 +174,15 @@ class KeyImport:
         kept = unclear = 0
         while chunk:
             new = [If(pair.key, Aspect.VERSION, "=", 0) for pair in chunk]
+            counts = self.done.overwritten is not None and not self.only_missing
             try:
                 answer = await self.client.kv.txn(
                     new if self.only_missing else (),
-                    [self._put(pair) for pair in chunk],
+                    [self._put(pair, previous=counts) for pair in chunk],
                     timeout=CALL_SECONDS,
                 )
                 if answer.succeeded:
+                    self._count_overwritten(chunk, answer.results)
                     break
                 before, chunk = len(chunk), await self._missing(chunk)
                 kept += before - len(chunk)
@@ -192,8 +195,17 @@ class KeyImport:
             except NotFound:  # a lease ended before its last key was written
                 await self._grant_again(chunk)
             except Rejected as no:
+                if isinstance(no, Denied) and counts:
+                    self.done.overwritten = None
+                    continue
                 return kept + await self._in_halves(chunk, no)
         return kept
+
+    def _count_overwritten(self, chunk: Sequence[Pair], results: Sequence[object]) -> None:
+        for pair, result in zip(chunk, results, strict=True):
+            before = result.previous if isinstance(result, PutResult) else None
+            if before and before.value != pair.value and self.done.overwritten is not None:
+                self.done.overwritten += 1
 
     async def _in_halves(self, chunk: Sequence[Pair], no: Rejected) -> int:
         """This etcd takes less than others do: so will the next chunks be smaller."""
@@ -216,8 +228,8 @@ class KeyImport:
             code="REF-052",
         )
 
-    def _put(self, pair: Pair) -> Put:
-        return Put(pair.key, pair.value, self._leases.get(pair.lease, 0))
+    def _put(self, pair: Pair, *, previous: bool) -> Put:
+        return Put(pair.key, pair.value, self._leases.get(pair.lease, 0), previous)
 
     async def _missing(self, chunk: Sequence[Pair]) -> Sequence[Pair]:
         """Those whose key is not there, or has another value that is to be replaced."""
