@@ -150,6 +150,19 @@ def test_v2_keys_and_the_history_of_sound_data_each_need_their_option(data, entr
     assert repair(data, "--accept-data-loss", "--delete-history").exit_code == 0
 
 
+def test_a_snapshot_of_a_newer_release_is_refused(data):
+    oldest, newest = usual_binaries()[0], usual_binaries()[-1]
+    if oldest.line == newest.line:
+        pytest.skip("needs two releases of etcd")
+    with running(newest, data.parent / "newer") as (_, session):
+        session.call("Put", key=b"new")
+        session.save(data.parent / "newer.db")
+    _, content = filled(oldest, data)
+    result = repair(data, "--backup", str(data.parent / "newer.db"), "--accept-data-loss")
+    assert result.exception.code == "I19"
+    assert served(oldest, data).keys == content.keys
+
+
 @only_long
 def test_a_snapshot_is_taken_only_with_consent(etcd, data):
     filled(etcd, data)

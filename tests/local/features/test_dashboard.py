@@ -461,6 +461,7 @@ def test_an_approval_restores_a_backup_only_once(server: Server):
     server.cluster.run("kv", "put", "/restored", "later")
     path = "/c/dev/plan.json?do=restore&backup=latest"
     digest = until(lambda: server.document(path)["approve"], PATIENCE)
+    assert "1 changed" in server.ask("GET", path.replace(".json", ""))[2]
     form = {"do": "restore", "backup": "latest", "name": "dev", "approve": digest}
     page = server.ask("POST", "/c/dev/plan", form)[1]["location"]
     assert "/plans/" in page

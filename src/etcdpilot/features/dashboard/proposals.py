@@ -29,6 +29,7 @@ from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.losses import LossReport
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.way_back import WayBack
@@ -84,6 +85,7 @@ class PlanForAction:
 
     action: DashboardAction
     plan: PlanOutline | None = None
+    loss: LossReport | None = None  # of a restore, as the command shows it
     digest: str = ""  # of the whole plan, which the approval names
     error: EtcdpilotError | None = None
     making: asyncio.Task[None] | None = None
@@ -165,7 +167,7 @@ class Planner:
         try:
             async with change_for(proposal.action, self.cluster) as change:
                 plan = await preview_on(self.cluster.choose(), change)
-            proposal.plan, proposal.digest = outline(plan), digest(plan)
+            proposal.plan, proposal.digest, proposal.loss = outline(plan), digest(plan), plan.loss
             require_no_refusals(plan)
             require_named_removals(plan, proposal.action.removes)
         except Exception as error:

@@ -3,13 +3,14 @@
 from dataclasses import dataclass, field
 from functools import partial
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.errors import EtcdpilotError, StalePlanError
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.state.directory import LockedState
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.left_out_watch import FirstKnocks, LeftOutWatch
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, left_out_urls, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster
@@ -42,6 +43,11 @@ class HostRebuild(RebuildChange):
         finally:
             await self.end_probing()
             await self.knocks.close()
+
+    def known_releases(self, survivors: ForeignSurvivors) -> list[str]:
+        """Add the releases of the members that answer."""
+        answers = statuses_of(self.evidence).values()
+        return [*super().known_releases(survivors), *(each.version for each in answers)]
 
     async def take(self, step: ChangeVolumes) -> None:
         """Carry out one step. With the stop, begin to watch for left-out members that return.

@@ -1,5 +1,6 @@
 """Makes a rebuild in place a change: chooses the data, gets the consent, and has it carried out."""
 
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
@@ -17,6 +18,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
@@ -67,6 +69,23 @@ DELETE_HISTORY = ("--delete-history",)
 def way_to_rebuild(kept_copy: str) -> Command:
     """Return the `repair` command that rebuilds the cluster from this kept copy."""
     return AGAIN.plus("--rebuild --backup {}", kept_copy)
+
+
+def require_readable(source: RestoreSource, releases: Sequence[str]) -> None:
+    """Refuse a backup of a newer minor release than any that the members are known to have run.
+
+    It passes if either is unknown. A new cluster has the version 3.0 until its members agree.
+    """
+    minors = [int(each) for each in re.findall(r"\b3\.([1-9]\d*)", " ".join(releases))]
+    own = re.match(r"3\.(\d+)", source.etcd)
+    if own and minors and int(own[1]) > max(minors):
+        raise Refused(
+            f"{source.name} was written by etcd {own[0]}, but the members have 3.{max(minors)}.",
+            why="An older etcd cannot start with data of a newer one, or it reads the data wrongly.",
+            remedy="Pass an older backup. Or install that release, and try one start, so that its log shows it. "
+            "With --data-dir, name an empty directory for that release.",
+            code="I19",
+        )
 
 
 @dataclass
@@ -415,8 +434,16 @@ class RebuildChange:
             refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
             assert survivors.loss is not None
             raise offering_kept_copies(refusal, survivors.loss)
+        if self.run.backup:
+            require_readable(decision.source, self.known_releases(survivors))
         self.run.show_loss(survivors.loss)
         return decision.source
+
+    def known_releases(self, survivors: ForeignSurvivors) -> list[str]:
+        """Return the releases that the members have run, by their data and their logs."""
+        logs = (each.log.value for each in self.examined if isinstance(each.log, Known))
+        reports = (report for _, report in survivors.reports.values())
+        return [*(each.version for each in reports), *(each.version for each in logs)]
 
     def peer_urls(
         self, survivors: ForeignSurvivors, best: str, source: RestoreSource

@@ -15,9 +15,7 @@ from pathlib import Path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.save import save_to_store
 from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.hosts.foreign_member import ForeignMember
@@ -27,9 +25,7 @@ from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Topic
-from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
@@ -104,13 +100,11 @@ class ServiceRebuild(HostRebuild):
         )
 
     async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
-        """Decide the source and return its snapshot. Refuse a backup that this etcd cannot read.
+        """Decide the source and return its snapshot.
 
         Say once which clients keep their state in it, and must be prepared.
         """
         source = await super().source_from(survivors)
-        if self.run.backup:
-            require_readable(source, self.evidence)
         if self.programs is None:
             is_external = source.programs.kubernetes and not self.supervisor.control_planes
             self.programs = replace(source.programs, kubernetes=is_external)
@@ -308,21 +302,3 @@ def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) 
                 "again. If it does not belong to this cluster, leave its host out.",
                 code="REF-012",
             )
-
-
-def require_readable(source: RestoreSource, evidence: ClusterEvidence) -> None:
-    """Refuse a backup of a newer minor release than any that the members are known to have run.
-
-    It passes if its own release or those of all members are unknown.
-    """
-    texts = [each.version for each in statuses_of(evidence).values()]
-    texts += [member.log.version for member in failed_members(evidence)]
-    newest = max((Version.parse(each) for each in texts if PATTERN.fullmatch(each)), default=None)
-    if source.etcd and newest and Version.parse(source.etcd).line > newest.line:
-        line = source.etcd.rpartition(".")[0]
-        raise Refused(
-            f"{source.name} was written by etcd {line}, but the members have {newest}.",
-            why="An older etcd cannot start with data of a newer one, or it reads the data wrongly.",
-            remedy="Pass an older backup. Or install that release, and try one start, so that its log shows it.",
-            code="I19",
-        )

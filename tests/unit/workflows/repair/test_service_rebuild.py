@@ -35,14 +35,13 @@ from etcdpilot.model.steps.volume_steps import VolumeAction
 from etcdpilot.workflows.repair import service_rebuild, service_supervisor
 from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild_change import require_readable
 from etcdpilot.workflows.repair.service_rebuild import (
     ServiceRebuild,
     require_distinct,
-    require_readable,
 )
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
-from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down, seen
 from tests.unit.workflows.repair.broken_clusters import Host
 from tests.unit.workflows.repair.runs import asked, unattended
@@ -286,9 +285,10 @@ def test_no_cluster_is_founded_whose_members_cannot_find_each_other(url):
 
 
 def test_a_backup_of_a_newer_release_is_refused():
-    require_readable(Mock(etcd="3.4.0"), cluster_evidence())
+    require_readable(Mock(etcd="3.6.0"), ["3.5", "3.6.16"])
+    require_readable(Mock(etcd="3.6.0"), ["3.0", ""])
     with pytest.raises(Refused, match=r"etcd 3\.9"):
-        require_readable(Mock(etcd="3.9.0"), cluster_evidence())
+        require_readable(Mock(etcd="3.9.0"), ["3.6"])
 
 
 def link_to_disk(folder, disk):

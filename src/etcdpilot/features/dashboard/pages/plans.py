@@ -20,13 +20,12 @@ from etcdpilot.features.dashboard.layout import (
     link_to,
     plan_address,
 )
-from etcdpilot.features.dashboard.losses import way_back_view
+from etcdpilot.features.dashboard.losses import copies_view, way_back_view
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     actions,
     button,
     card,
-    counted,
     error_view,
     hidden_fields,
     label,
@@ -54,7 +53,6 @@ from etcdpilot.model.units import briefly, plural
 from etcdpilot.state.runs import read_run
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 NOT_BEGUN = StepProgress("", datetime(1970, 1, 1, tzinfo=UTC))
@@ -180,7 +178,7 @@ async def proposal_page(visit: Visit, proposal: PlanForAction) -> Page:
         "error": rendered(proposal.error.whole, cluster.selection) if proposal.error else None,
     }
     if form and action.do == "restore":
-        loss = await loss_view(visit, action.backup)
+        loss = loss_view(cluster, proposal)
     parts = [("plan", joined(body)), ("loss", loss), ("approval", form)]
     return Page(
         action.title, parts, document, action.command, options_form(cluster, action), layout="plan"
@@ -202,36 +200,13 @@ def proposal_state(cluster: WatchedCluster, proposal: PlanForAction) -> Content:
     return [earlier, notice("good", "There is nothing to do.", role="status")]
 
 
-async def loss_view(visit: Visit, name: str) -> Html:
-    """What a restore costs, in numbers."""
-
-    async def count(client: CoreClient) -> tuple[int, int]:
-        answer = await client.kv.range(
-            b"", prefix=True, count_only=True, serializable=True, timeout=10
-        )
-        return answer.count, answer.header.revision
-
-    await visit.cluster.list_backups(is_update=visit.is_update)
-    now = await visit.ask_etcd("count", count, kept=10)
-    stored, backup = visit.cluster.backups, None
-    if stored and stored.latest:
-        whole_name = f"{visit.cluster.name}/{name.rpartition('/')[2]}"
-        backup = stored.manifest(stored.latest if name == "latest" else whole_name)
+def loss_view(cluster: WatchedCluster, proposal: PlanForAction) -> Html:
+    """Show what a restore costs, from the comparison that the command shows too."""
     lost = "Everything written after this backup will be missing from the cluster."
-    if backup is None:
-        return notice("bad", tag("strong", lost))
-    age = briefly(datetime.now(UTC) - backup.taken_at)
-    numbers = f"The backup is {age} old, and has {counted(backup.keys, 'key')}."
-    if isinstance(now, tuple):
-        numbers += f" The cluster has {now[0]:,} now."
-        if now[1] > backup.revision:
-            numbers += (
-                f" It is {counted(now[1] - backup.revision, 'revision')} ahead of the backup."
-            )
-    some = button(
-        "Compare, and bring back only some keys", link_to(visit.cluster, "backup", name=name)
-    )
-    return notice("bad", tag("p", tag("strong", lost)), tag("p", numbers), some)
+    link = link_to(cluster, "backup", name=proposal.action.backup)
+    some = button("Compare, and bring back only some keys", link)
+    warning = notice("bad", tag("p", tag("strong", lost)), some)
+    return joined(warning, copies_view(None, proposal.loss, cluster))
 
 
 def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline) -> Html:
