@@ -518,4 +518,4 @@ def test_a_container_that_fails_in_its_own_script_is_shown_although_it_is_no_mem
     site.run("docker wait etcd")
     said = site.pilot("doctor", code=2, over_ssh=True).stderr
     print(said)
-    assert "container etcd is exited" in said and "bootstrap-it" in said
+    assert "container etcd has exited" in said and "bootstrap-it" in said

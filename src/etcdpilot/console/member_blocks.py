@@ -28,14 +28,14 @@ def block_texts(
 
     `above` has the findings on the same screen. A log that they quote whole is not repeated. If
     the fault `is_explained`, only the last warning is shown beside the errors, and the findings
-    have said what matters of its files.
+    have said what matters of its files and options.
     """
     for alike in [[each] for each in blocks] if details else alike_blocks(blocks):
         block = alike[0]
         if not details and all(len(x.text) > 20 and x.text in above for x in block.log.latest):
             block = replace(block, log=replace(block.log, latest=()))
         if is_explained and not details:
-            block = replace(block, log=with_last_warning(block.log), files=())
+            block = replace(block, log=with_last_warning(block.log), files=(), options=())
         rows = rows_of(block, now, details=details)
         if rows:
             title = click.style(wrapped("", f"{title_of(alike)}:"), bold=True)

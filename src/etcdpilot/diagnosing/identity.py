@@ -41,7 +41,7 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     reasons = "; ".join(f"{member.url} {reason(member, evidence)}" for member in evidence.members)
     remedies = client_remedies(evidence)
-    yield Finding.critical(
+    finding = Finding.critical(
         "CLU-022",
         CLUSTER,
         f"No member can be reached: {reasons}.",
@@ -50,6 +50,7 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         else "",
         next(iter(remedies), "Check the endpoints, and whether etcd runs on its hosts."),
     )
+    yield replace(finding, lacks_cause=bool(evidence.starts) and not remedies)
 
 
 def client_remedies(evidence: ClusterEvidence) -> list[str]:

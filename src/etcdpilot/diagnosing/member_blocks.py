@@ -28,6 +28,12 @@ from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.spec.embedded_etcd import K3s, Rancher
 from etcdpilot.model.state.installed import InstalledMember
 
+URL_OPTIONS = (
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-peer-urls",
+    "initial-advertise-peer-urls",
+)
 ASSIGNMENT = re.compile(r"""\b([a-z][\w-]*)=[^\s"']*""")
 
 
@@ -44,7 +50,7 @@ def member_blocks(evidence: ClusterEvidence) -> tuple[MemberBlock, ...]:
 
 
 def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
-    """Yield the blocks of examined members, and of others whose health check fails."""
+    """Yield the blocks of examined members, and of others that fail a check or do not answer."""
     unexamined = list(evidence.installed)
     for seen in evidence.starts:
         installed = installed_as(seen.location, evidence)
@@ -58,10 +64,12 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
             # With the options of another member, it is taken for that one.
             block, works = replace(block, member=redacted(installed.host or name)), False
         if not works or keeps_crashing(seen):
+            differences = differences_of_member(seen, installed, evidence)
             yield replace(
                 block,
                 files=tuple(map(redacted, remarks_on_host(failed_member(seen, evidence)))),
-                differences=differences_of_member(seen, installed, evidence),
+                options=options_behind(block, installed) if not differences else (),
+                differences=differences,
                 settings=settings_of(installed),
             )
         elif block.probes or (block.manager and not block.manager.runs):
@@ -69,8 +77,30 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
                 block.member, None, block.manager, block.probes, command=block.command
             )
     for each in unexamined:
-        if probes := failed_checks(each):
-            yield MemberBlock(redacted(each.name), probes=probes)
+        block = MemberBlock(redacted(each.name), probes=failed_checks(each))
+        member = next((x for x in evidence.members if x.name == each.name), None)
+        if member and standing(member, evidence).is_out_of_reach and evidence.pods is None:
+            block = replace(block, options=options_behind(block, each))
+        yield block
+
+
+def options_behind(block: MemberBlock, member: InstalledMember | None) -> tuple[str, ...]:
+    """Return the options whose address or path its errors name. Without errors, return its URLs."""
+    if member is None or member.has_unknown_options:
+        return ()
+    errors = " ".join(each.text for each in block.log.latest if not each.is_warning)
+    names = [name for name, value in member.options.items() if is_named_in(errors, value)]
+    if not errors:
+        names = list(URL_OPTIONS)
+    values = ((name, member.options.get(name)) for name in names if is_public(name))
+    return tuple(redacted(f"{name}={x}" if x else f"{name} is not set") for name, x in values)
+
+
+def is_named_in(text: str, value: str) -> bool:
+    """Tell whether the text has a path, or a host and port, of this value of an option."""
+    places = (each.rpartition("//")[2] for each in value.split(","))
+    patterns = (rf"{re.escape(x)}(?![\w.-])" for x in places if len(x) > 1 and re.search("[/:]", x))
+    return any(re.search(each, text) for each in patterns)
 
 
 def remarks_on_host(member: FailedMember) -> Iterator[str]:
@@ -80,6 +110,9 @@ def remarks_on_host(member: FailedMember) -> Iterator[str]:
     yield from (each.sentence for each in member.data.damage)
     if member.is_empty and member.log.has_served:
         yield f"its data in {data} is gone"
+    binary = member.log.version.rpartition(".")[0]
+    if binary and member.data.version not in ("", "3.0", binary):
+        yield f"its data is of etcd {member.data.version}, and it ran {member.log.version}"
     if owner := wrong_owner(member):
         yield owner
     if seen.is_read_only:

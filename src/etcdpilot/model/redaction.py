@@ -14,6 +14,8 @@ SECRET_WORD = (
     r"(?:passw(?:or)?d|passphrase|secret|token|credentials?|(?:api|access|private)[-_]?key)"
 )
 VALUE = r"""(?:"(?:[^"\\]|\\.)*"?|'[^']*'?|\S+)"""
+# As in "Failed to determine user credentials: No such process".
+ERROR = r"(?:no such|permission denied|not found|invalid|cannot|failed to|unable to)\b"
 # Each keeps its first group, and hides the rest.
 SECRETS = tuple(
     re.compile(pattern)
@@ -21,7 +23,7 @@ SECRETS = tuple(
         r"(-----BEGIN [A-Z ]*KEY-----).*",
         r"(://[^/\s:@]*:)\S+(?=@)",
         r"(://[^/\s]+/(?:\S{0,100}/)?)[0-9a-f]{32}\b",  # a token of the discovery service
-        rf"""(?i)({SECRET_WORD}\\?["']? ?[=:] ?){VALUE}""",
+        rf"""(?i)({SECRET_WORD}\\?["']? ?[=:] ?)(?!\s?{ERROR}){VALUE}""",
         rf"(?i)(--[\w-]{{0,40}}{SECRET_WORD} +){VALUE}",
         r"(?i)(\bBearer |Authorization: \w+ )\S+",
         r"()\b(?:K10[0-9a-f]{8,}::\S+|eyJ[\w-]{8,}\.[\w.-]+)",  # a token of k3s, and a JWT

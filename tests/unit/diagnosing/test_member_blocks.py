@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from etcdpilot.console.diagnosis import diagnosis_text
 from etcdpilot.console.diagnosis_json import diagnosis_document
-from etcdpilot.diagnosing.member_blocks import member_blocks
+from etcdpilot.diagnosing.member_blocks import member_blocks, options_behind
 from etcdpilot.model.reports.member_blocks import (
     LogExcerpt,
     MemberBlock,
@@ -13,6 +13,7 @@ from etcdpilot.model.reports.member_blocks import (
     UnlikeSetting,
 )
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
+from tests.unit.diagnosing.sound_members import member
 from tests.unit.doctor_evidence import NOW, cluster_evidence
 from tests.unit.pod_evidence import failing, in_pods, pod, reported, waiting
 from tests.unit.start_evidence import LINES, all_down, one_down, seen
@@ -78,3 +79,18 @@ def test_the_probe_of_a_working_member_is_shown_only_while_it_fails():
     (block,) = member_blocks(evidence)
     assert [each.name for each in block.probes] == ["liveness"]
     assert not member_blocks(replace(evidence, now=NOW.replace(hour=13)))
+
+
+def test_a_block_has_the_options_that_its_error_names_or_else_its_urls(tmp_path):
+    installed = member(tmp_path, 2)
+    place = installed.options["listen-peer-urls"].rpartition("//")[2]
+    named = MemberBlock("m2", log=LogExcerpt(latest=(QuotedLine(f"no way to {place} here"),)))
+    names = [each.partition("=")[0] for each in options_behind(named, installed)]
+    assert "listen-peer-urls" in names and "listen-client-urls" not in names
+    assert len(options_behind(MemberBlock("m2"), installed)) == 4
+
+
+def test_without_a_cause_the_block_says_what_the_host_shows():
+    start = replace(failed(2), free_bytes=0, listeners=(("10.0.0.12:2380", "perl"),))
+    (block,) = member_blocks(one_down(start))
+    assert block.files == ("the disk of /var/lib/etcd is full", "10.0.0.12:2380 is in use by perl")

@@ -55,3 +55,8 @@ def test_a_line_cannot_control_the_terminal():
 def test_a_command_line_keeps_only_values_that_are_known_to_be_public(command):
     shown = " ".join(redacted_command(shlex.split(command)))
     assert "hush" not in shown and "--name a" in shown
+
+
+def test_an_error_after_the_word_for_a_secret_is_no_secret():
+    line = "Failed to determine user credentials: No such process"
+    assert redacted(line) == line

@@ -16,7 +16,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, plural, time_text
 
-BRIEF = 190  # characters of a line on the screen
+BRIEF = 250  # characters of a line on the screen
 MOST_CHANGES, MOST_DIFFERENCES = 3, 4  # on the screen
 SILENT = "not answering"  # the state of a manager that may run or not
 VARYING = re.compile(r"\b[a-f]*\d\w*")  # numbers, IDs and addresses
@@ -122,6 +122,7 @@ class MemberBlock:
     probes: tuple[FailedProbe, ...] = ()
     log: LogExcerpt = NO_EXCERPT
     files: tuple[str, ...] = ()  # what is remarkable about its files, its data and its ports
+    options: tuple[str, ...] = ()  # as NAME=VALUE: those that its lines name, or else its URLs
     changes: tuple[RecentChange, ...] = ()  # the newest first
     differences: tuple[UnlikeSetting, ...] = ()
     settings: tuple[str, ...] = ()  # those about etcd of k3s or RKE2, each with its file
@@ -188,6 +189,8 @@ def rows_of(block: MemberBlock, now: datetime | None, *, details: bool = False) 
     rows += (Row("Probe", f"{x.name}: {words.line(x.output)}") for x in block.probes)
     rows += words.lines("First", block.log.first)
     rows += words.lines("Latest" if block.log.first else "Log", block.log.latest)
+    if block.options:
+        rows.append(Row("Options", words.some(block.options, MOST_DIFFERENCES)))
     if block.files:
         rows.append(Row("Host", words.some(block.files, MOST_CHANGES)))
     if block.changes:

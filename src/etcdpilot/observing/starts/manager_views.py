@@ -160,8 +160,9 @@ def container_process(container: Inspected, clock: HostClock) -> ProcessReport:
     """Describe a container as its engine does."""
     state = container["State"]
     status = str(state.get("Status", "unknown"))
+    verb = "has" if status == "exited" else "is"
     is_up = status in ("running", "paused")
-    text = f"container {str(container.get('Name', '')).lstrip('/')} is {status}"
+    text = f"container {str(container.get('Name', '')).lstrip('/')} {verb} {status}"
     return ProcessReport(
         redacted(text + (", out of memory" if state.get("OOMKilled") else "")),
         exit_code=None if is_up else state.get("ExitCode"),
