@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from statistics import median
 
 from bench.budgets import WITH_CHECKS, Budget
-from bench.harness import LAST_RELEASE, Report, command_line, scratch, sources
+from bench.harness import Report, command_line, scratch, sources
 from bench.outage_clusters import (
     FAULTS,
     HUNG,
@@ -45,6 +45,7 @@ FAULTS_OF = {
     "containers": (LOST_MAJORITY,),
     "chart": (LOST_MAJORITY,),
 }
+LOOK_RELEASE = "e70a02a2"  # the commit of etcdpilot whose `doctor` is a look
 STOP_WRITES = (STOPPED, LOST_MAJORITY, NOSPACE, UNPLUGGED)
 CONSENT = {
     LOST_MAJORITY: ["--rebuild"],
@@ -133,7 +134,7 @@ def report_fault(report: Report, name: str, fault: str, rounds: Sequence[OutageR
 def measure(report: Report, name: str, faults: Sequence[str], rounds: int, *, draws: bool) -> None:
     results: dict[str, list[OutageRound]] = {fault: [] for fault in faults}
     with scratch() as tree, platform(name) as build:
-        released = sources(LAST_RELEASE, tree)["released"]
+        released = sources(LOOK_RELEASE, tree)["released"]
         for fault in faults:
             for _ in range(rounds):
                 result = measure_round(build, fault, released)

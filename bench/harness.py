@@ -33,7 +33,7 @@ FLOOR = [
     "import asyncio, click, grpc.aio, google.protobuf.descriptor_pool, os; os._exit(0)",
 ]
 RELEASE = "3.6.16"
-LAST_RELEASE = "e70a02a2"  # a commit of etcdpilot
+LAST_RELEASE = "b49064b66"  # a commit of etcdpilot
 PATIENCE = 1800.0  # seconds for one command
 MISSED = 3  # the exit code for a missed budget; Python exits with 1 after a crash
 ROWS_VARIABLE = "BENCH_ROWS"  # names a file that gets each result as a line of JSON

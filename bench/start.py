@@ -38,7 +38,6 @@ from lab.support.waits import until
 
 PARTS = ("local", "older", "hosts", "journal")
 OLDER_RELEASE = "26f8b04f"
-MORE_CHECKS = Budget(1.3, "the same work, plus new checks")
 FILL_JOURNAL = r"""
 mkdir -p /var/log/journal /etc/systemd/journald.conf.d
 printf '[Journal]\nStorage=persistent\nRateLimitBurst=0\nSystemMaxUse=2G\nCompress=no\n' \
@@ -73,8 +72,8 @@ class Comparison:
         self.report.ratio(work, ours, released, f"commit {self.commit}", budget, paired=True)
 
 
-def locally(comparison: Comparison, etcd: str, for_doctor: Budget) -> None:
-    budgets = {"kv get /bench/key": SAME_WORK, "status": SAME_WORK, "doctor": for_doctor}
+def locally(comparison: Comparison, etcd: str) -> None:
+    budgets = {"kv get /bench/key": SAME_WORK, "status": SAME_WORK, "doctor": SAME_WORK}
     with running_cluster(etcd) as folder:
         folder.run("kv", "put", "/bench/key", "value")
         for work, budget in budgets.items():
@@ -103,10 +102,10 @@ def main() -> int:
     with scratch() as tree:
         last = Comparison(report, options.rounds, LAST_RELEASE, tree)
         if "local" in options.only:
-            locally(last, options.etcd, MORE_CHECKS)
+            locally(last, options.etcd)
         if "older" in options.only:
             older = Comparison(report, options.rounds, OLDER_RELEASE, tree)
-            locally(older, options.etcd, SAME_WORK)
+            locally(older, options.etcd)
         if "hosts" in options.only:
             over_ssh(last, "kubeadm", KUBEADM)
             over_ssh(last, "small journals", DEBIAN)

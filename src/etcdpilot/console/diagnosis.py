@@ -101,7 +101,10 @@ def outage_paragraphs(diagnosis: Diagnosis) -> list[str]:
 
 
 def causes_first(groups: Sequence[FindingGroup], diagnosis: Diagnosis) -> list[FindingGroup]:
-    """Put the outage itself after its causes, and drop what the first line has said of it."""
+    """Put the outage itself after its causes, and drop what the first line has said of it.
+
+    A warning is dropped too if an error has its code.
+    """
     step = diagnosis.next_step
 
     def has_news(effect: Finding) -> bool:
@@ -120,7 +123,8 @@ def causes_first(groups: Sequence[FindingGroup], diagnosis: Diagnosis) -> list[F
             others.append(brief)
     if errors and is_repairable(step):
         outages = [each for each in outages if has_news(each.alike[0])]
-    return [*errors, *outages, *others]
+    named = {group.alike[0].rule for group in errors}
+    return [*errors, *outages, *(each for each in others if each.alike[0].rule not in named)]
 
 
 def evidence_texts(diagnosis: Diagnosis, findings: Sequence[str], *, details: bool) -> list[str]:

@@ -80,6 +80,7 @@ def block_of_pod(pod: PodReport, pods: PodsEvidence) -> MemberBlock:
         pod.failed_probes,
         pod.excerpt,
         changes=(new_image,) if is_updated else (),
+        settings=(redacted(pods.naming),) if pods.naming and pod.condition.has_process else (),
         command=pod.command,
     )
 

@@ -11,6 +11,7 @@ from etcdpilot.model.reports.member_blocks import (
     ProcessReport,
     QuotedLine,
     UnlikeSetting,
+    rows_of,
 )
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.unit.diagnosing.sound_members import member
@@ -94,3 +95,10 @@ def test_without_a_cause_the_block_says_what_the_host_shows():
     start = replace(failed(2), free_bytes=0, listeners=(("10.0.0.12:2380", "perl"),))
     (block,) = member_blocks(one_down(start))
     assert block.files == ("the disk of /var/lib/etcd is full", "10.0.0.12:2380 is in use by perl")
+
+
+def test_a_long_line_is_never_cut_inside_a_path():
+    for before in range(0, 200, 7):
+        text = f"{'so ' * (before // 3)}/var/lib/rancher/rke2/server/cred/passwd {'is newer ' * 40}"
+        (row,) = rows_of(MemberBlock("m2", log=LogExcerpt(latest=(QuotedLine(text),))), NOW)
+        assert "/rke2/server/cred/passwd" in row.text and len(row.text) < len(text)

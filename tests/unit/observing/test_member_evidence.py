@@ -4,9 +4,13 @@ import json
 import time
 from dataclasses import replace
 from datetime import timedelta
+from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from etcdpilot.hosts.script_output import Answers
 from etcdpilot.model.reports.starts import ListedFile
+from etcdpilot.observing.pods.pod_reports import naming_of
 from etcdpilot.observing.starts.log_excerpts import excerpt_of
 from etcdpilot.observing.starts.manager_views import block_of
 from tests.unit.doctor_evidence import NOW
@@ -72,7 +76,7 @@ def test_a_container_has_its_exit_code_its_restarts_and_its_command():
     state = {"Status": "exited", "ExitCode": 137, "OOMKilled": True}
     container = {"Name": "/db", "State": state, "RestartCount": 4, "Path": "etcd", "Args": ["-h"]}
     found = block(container=json.dumps([container]))
-    assert found.process.state == "container db is exited, out of memory"
+    assert found.process.state == "container db has exited, out of memory"
     assert (found.process.exit_code, found.process.restarts) == (137, 4)
     assert found.command == ("etcd", "-h")
 
@@ -86,3 +90,28 @@ def test_only_changes_since_the_last_start_that_worked_are_shown():
     log = f"{journal(BEGINS, SERVES, at=now - 600)}\n{journal(BEGINS, fatal('odd'))}"
     found = block(seen(2, used_files=tuple(files)), journal=log, boot=str(int(now - 30)))
     assert [(x.kind, x.name) for x in found.changes] == [("boot", ""), ("binary", "/bin/etcd")]
+
+
+def test_a_crash_loop_is_not_over_because_its_newest_run_serves():
+    run = (BEGINS, SERVES, fatal("another token", "starting"))
+    assert texts(excerpt(*run, *run, BEGINS, SERVES).latest) == ["starting: another token"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "said"),
+    [
+        (None, "does not exist"),
+        ({"selector": {"app": "other"}}, "does not select"),
+        ({"selector": {"app": "etcd"}}, "lacks publishNotReadyAddresses"),
+        ({"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}, ""),
+    ],
+)
+async def test_the_service_of_a_pod_that_is_not_ready_is_read(spec, said):
+    unready = {
+        "metadata": {"labels": {"app": "etcd"}},
+        "spec": {"subdomain": "peers"},
+        "status": {"conditions": [{"type": "Ready", "status": "False"}]},
+    }
+    api = Mock(get=AsyncMock(return_value=spec and {"spec": spec}))
+    naming = await naming_of(api, "apps", [unready])
+    assert said in naming and bool(naming) == bool(said)

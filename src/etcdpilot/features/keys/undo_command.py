@@ -170,7 +170,8 @@ async def planned(
         return await plan_way_back(Path(past.backup), prefix, past.where, client, options), 0
     await past.limit_to_cluster(client, prefix)
     async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
-        return await plan_undo(client, prefix, earlier.kvs, **options), earlier.header.revision
+        plan = await plan_undo(client, prefix, earlier.kvs, only_keys=None, **options)
+        return plan, earlier.header.revision
 
 
 def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:

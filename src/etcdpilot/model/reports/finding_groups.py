@@ -9,14 +9,24 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.code_names import (
     AUTH_PREFIX,
     BACKUP_PREFIX,
+    NO_DISRUPTION_BUDGET,
     POOR_VOTER_COUNT,
     SERVICE_NOT_ENABLED,
+    SHARED_PLACE,
     VERSION_PREFIX,
 )
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
 
-ROUTINE = (AUTH_PREFIX, BACKUP_PREFIX, VERSION_PREFIX, SERVICE_NOT_ENABLED, POOR_VOTER_COUNT)
+ROUTINE = (
+    AUTH_PREFIX,
+    BACKUP_PREFIX,
+    VERSION_PREFIX,
+    SERVICE_NOT_ENABLED,
+    POOR_VOTER_COUNT,
+    SHARED_PLACE,
+    NO_DISRUPTION_BUDGET,
+)
 
 
 @dataclass(frozen=True, slots=True)

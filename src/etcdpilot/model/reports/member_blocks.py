@@ -125,7 +125,7 @@ class MemberBlock:
     options: tuple[str, ...] = ()  # as NAME=VALUE: those that its lines name, or else its URLs
     changes: tuple[RecentChange, ...] = ()  # the newest first
     differences: tuple[UnlikeSetting, ...] = ()
-    settings: tuple[str, ...] = ()  # those about etcd of k3s or RKE2, each with its file
+    settings: tuple[str, ...] = ()  # outside of etcd: in the files of k3s or RKE2, or of a Service
     command: tuple[str, ...] = ()
     is_member: bool = True  # False: a unit or container that only looks like etcd
 
@@ -231,7 +231,13 @@ class BlockWording:
         """Keep both ends of a long line: it begins with the step, and ends with the error."""
         if self.details or len(text) <= BRIEF:
             return text
-        return f"{text[: BRIEF // 3]} … {text[-2 * BRIEF // 3 :]}"
+        # Only whole words go: a part of a path names another file.
+        begin, end = (
+            text[: BRIEF // 3].rpartition(" ")[0],
+            text[-2 * BRIEF // 3 :].partition(" ")[2],
+        )
+        paths = re.findall(r"(?<![\w/])/[^\s:,]{1,200}", text[len(begin) : len(text) - len(end)])
+        return " … ".join((begin, *paths[:2], end))
 
     def line(self, line: QuotedLine) -> str:
         """Word one line with its age."""

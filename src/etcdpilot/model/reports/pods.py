@@ -150,6 +150,7 @@ class PodsEvidence:
     is_under_repair: bool = False
     dns_domain: str = ""  # of Kubernetes; read only if a pod lacks DNS
     rollout: PodRollout | None = None
+    naming: str = ""  # why the pods' Service may not give them names; read if one is not ready
     claimed: frozenset[str] = frozenset()  # members of a chart whose claims were read
 
     def of(self, member: str) -> PodReport | None:

@@ -11,7 +11,7 @@ from datetime import timedelta
 
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeObject
+from etcdpilot.kube.interface import BUDGET, EVENT, POD, SERVICE, KubeObject
 from etcdpilot.kube.objects import (
     BLOCKING_EVENTS,
     IMAGE_FAILURES,
@@ -23,6 +23,7 @@ from etcdpilot.kube.objects import (
     part,
     selector_text,
     selects,
+    selects_pods,
     time_in,
 )
 from etcdpilot.model.knowledge import Known, Unknown
@@ -92,7 +93,27 @@ async def evidence_of(
         tuple(await asyncio.gather(*(with_log(api, namespace, x, all_logs) for x in reports))),
         Known(budgets_of(pods, budgets.value)) if isinstance(budgets, Known) else budgets,
         tuple(unread),
+        naming=await naming_of(api, namespace, pods),
     )
+
+
+async def naming_of(api: KubeApi, namespace: str, pods: Sequence[KubeObject]) -> str:
+    """Say what keeps the Service of pods that are not ready from giving them their DNS names."""
+    pod = next((x for x in pods if failed_readiness(x) and part(x, "spec").get("subdomain")), None)
+    if pod is None:
+        return ""
+    name = pod["spec"]["subdomain"]
+    try:
+        service = await api.get(SERVICE, namespace, name)
+    except KubeFailed:
+        return ""
+    if service is None:
+        return f"the Service {name}, which gives the pods their names, does not exist"
+    if not selects_pods(service, part(pod, "metadata", "labels")):
+        return f"the Service {name}, which gives the pods their names, does not select them"
+    if not part(service, "spec").get("publishNotReadyAddresses"):
+        return f"the Service {name} lacks publishNotReadyAddresses, so only ready pods have a name"
+    return ""
 
 
 async def answered(

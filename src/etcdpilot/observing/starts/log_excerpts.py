@@ -90,6 +90,7 @@ def excerpt_of(log: Iterable[TimedText]) -> LogExcerpt:
     failures = [chosen for run in runs if (chosen := telling_lines(run, usual))]
     if failures[1:] and serves and any(STOPS.search(line.raw) for line in failures[0]):
         del failures[0]  # it was stopped, and has failed only after that
+    failures = failures or recent_crashes(lines)
     written = [line for line in lines if line.raw != NEXT_RUN and not is_frame(line.raw)]
     latest = heaviest(failures[-1], MOST_LATEST) if failures else []
     if not (latest or serves):
@@ -103,6 +104,15 @@ def excerpt_of(log: Iterable[TimedText]) -> LogExcerpt:
         failing_since=failures[0][-1].at if failures else None,
         served_at=lines[serves[-1]].at if serves else None,
     )
+
+
+def recent_crashes(lines: Sequence[WeighedLine]) -> list[list[WeighedLine]]:
+    """Return the fatal lines of the last minutes, if there are several.
+
+    A crash loop is not over because its newest run has begun to serve, as that of k3s does.
+    """
+    fatal = [[line] for line in near_the_end(lines) if line.weight is Weight.FATAL and line.at]
+    return fatal if fatal[1:] else []
 
 
 def last_error(log: Iterable[TimedText], *, about: str = "") -> QuotedLine | None:
