@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.differences import differences_of_member
+from etcdpilot.diagnosing.membership import reason
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.pod_blocks import with_pod_blocks
 from etcdpilot.diagnosing.start_faults import (
@@ -18,7 +19,7 @@ from etcdpilot.diagnosing.start_faults import (
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.redaction import HIDDEN, is_public, redacted, redacted_command
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.member_blocks import (
     FailedProbe,
     MemberBlock,
@@ -59,11 +60,14 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
         name = member.name if member and member.entry and member.entry.name else seen.location.name
         block = replace(seen.block or MemberBlock(""), member=redacted(name))
         block = replace(block, probes=failed_checks(installed))
+        is_unreached = member is not None and standing(member, evidence).is_out_of_reach
+        if member and is_unreached and installed:
+            block = replace(block, probes=(*block.probes, failed_request(member, evidence)))
         works = member and standing(member, evidence).works
         if works and seen.runs is False and installed and installed.options:
             # With the options of another member, it is taken for that one.
             block, works = replace(block, member=redacted(installed.host or name)), False
-        if not works or keeps_crashing(seen):
+        if not works or (is_unreached and installed) or keeps_crashing(seen):
             differences = differences_of_member(seen, installed, evidence)
             yield replace(
                 block,
@@ -80,8 +84,14 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
         block = MemberBlock(redacted(each.name), probes=failed_checks(each))
         member = next((x for x in evidence.members if x.name == each.name), None)
         if member and standing(member, evidence).is_out_of_reach and evidence.pods is None:
-            block = replace(block, options=options_behind(block, each))
+            probes = (*block.probes, failed_request(member, evidence))
+            block = replace(block, probes=probes, options=options_behind(block, each))
         yield block
+
+
+def failed_request(member: MemberEvidence, evidence: ClusterEvidence) -> FailedProbe:
+    """Say why a member that the others see has given us no answer."""
+    return FailedProbe(redacted(member.url), QuotedLine(redacted(reason(member, evidence))))
 
 
 def options_behind(block: MemberBlock, member: InstalledMember | None) -> tuple[str, ...]:

@@ -115,3 +115,8 @@ async def test_the_service_of_a_pod_that_is_not_ready_is_read(spec, said):
     api = Mock(get=AsyncMock(return_value=spec and {"spec": spec}))
     naming = await naming_of(api, "apps", [unready])
     assert said in naming and bool(naming) == bool(said)
+
+
+def test_the_lines_that_our_own_probes_cause_are_no_evidence():
+    line = '{"level":"warn","msg":"rejected connection","server-name":"probe.etcdpilot.invalid"}'
+    assert not excerpt(BEGINS, SERVES, line).latest

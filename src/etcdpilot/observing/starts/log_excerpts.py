@@ -16,6 +16,7 @@ from etcdpilot.libs.log_formats import Envelope, LogRecord, message_of, parse_re
 from etcdpilot.libs.log_times import parse_time
 from etcdpilot.model.redaction import redacted
 from etcdpilot.model.reports.member_blocks import VARYING, LogExcerpt, QuotedLine
+from etcdpilot.model.unreachable import PROBE_NAME
 from etcdpilot.observing.starts.log_endings import (
     AT_ONCE,
     BEGINS,
@@ -166,7 +167,7 @@ def weight_of(raw: str, record: LogRecord) -> Weight:
         return Weight.ERROR
     if OF_SYSTEMD.match(raw):
         return Weight.NONE if ROUTINE.search(raw) else Weight.ERROR
-    if raw == NEXT_RUN or OF_CALLERS.search(record.words) or is_frame(raw):
+    if raw == NEXT_RUN or OF_CALLERS.search(record.words) or PROBE_NAME in raw or is_frame(raw):
         return Weight.NONE
     is_alarming = bool(ALARMING.search(record.words))
     if not record.level:
