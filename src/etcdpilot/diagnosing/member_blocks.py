@@ -83,7 +83,7 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
     for each in unexamined:
         block = MemberBlock(redacted(each.name), probes=failed_checks(each))
         member = next((x for x in evidence.members if x.name == each.name), None)
-        if member and standing(member, evidence).is_out_of_reach and evidence.pods is None:
+        if member and standing(member, evidence).is_out_of_reach:
             probes = (*block.probes, failed_request(member, evidence))
             block = replace(block, probes=probes, options=options_behind(block, each))
         yield block

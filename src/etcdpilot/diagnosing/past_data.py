@@ -341,8 +341,7 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
         return HealthAnswer.in_doubt("no member answered the comparison with its backup")
     if failed := next((start for start in past.starts if start.problem), None):
         return HealthAnswer.in_doubt(f"the search beside {failed.member} failed: {failed.problem}")
-    unseen = [member.name for member in evidence.installed if member.seen.has_failed]
-    if unseen and evidence.pods is None:  # no script runs in a pod
+    if unseen := [member.name for member in evidence.installed if member.seen.has_failed]:
         return HealthAnswer.in_doubt(f"the search on the host of {min(unseen)} has failed")
     if unowned := [start.of_unknown_owner for start in past.starts if start.of_unknown_owner]:
         return HealthAnswer.not_checked(f"no etcd uses {min(unowned)}, which may be its data")

@@ -102,7 +102,8 @@ def of_option(
     if name == "initial-advertise-peer-urls" and is_outdated_list(finding, member):
         first_peers = {"initial-cluster": member.first_peers_at(member.value(name))}
         return replace(mistake, changes=first_peers, linted=replace(finding, edits=()))
-    has_data = member.installed.data in member.seen.data_folders or member.seen.has_failed
+    has_data = member.installed.data in member.seen.data_folders
+    has_data |= member.seen.has_failed or member.seen.is_skipped
     moves_data = has_data and name in ("data-dir", "wal-dir") and meant.value != member.value(name)
     if (name in DESTRUCTIVE and finding.rule != BAD_OPTION_VALUE) or moves_data:
         return replace(

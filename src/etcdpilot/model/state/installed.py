@@ -147,6 +147,7 @@ class HostInspection:
     next_start: NextStart | None = None  # only if one process ran throughout the look
     has_proxy: bool = False  # it listens on loopback, and yet its host reaches its advertised URL
     has_failed: bool = False  # the host did not answer
+    is_skipped: bool = False  # no script runs there, as in a pod
     image_tags: tuple[str, ...] = ()  # of its repository, on its host
     blocked_containers: Mapping[str, int] = field(default_factory=dict)  # with the taken port
     keys_inside: int | None = None  # that it serves on the loopback address of its container

@@ -63,7 +63,9 @@ FAILED_CONTAINERS = (
 )
 
 
-async def with_host_view(member: InstalledMember) -> InstalledMember:
+async def with_host_view(member: InstalledMember, *, has_shell: bool = True) -> InstalledMember:
+    if not has_shell:
+        return replace(member, seen=replace(member.seen, is_skipped=True))
     member = await with_container(member)
     if not (member.files or member.host):
         return member

@@ -79,7 +79,9 @@ async def diagnose_external_cluster(
     from etcdpilot.observing.installed.host_views import with_host_view
 
     recent = recent_evidence(earlier)
-    pending_hosts = asyncio.gather(*map(with_host_view, config.installed))
+    pending_hosts = asyncio.gather(
+        *(with_host_view(each, has_shell=config.pods is None) for each in config.installed)
+    )
     pending_probes = asyncio.ensure_future(probe_unread_hosts(config))
     has_failure: asyncio.Future[bool] = asyncio.Future()
     pending_pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None

@@ -54,9 +54,14 @@ MORE_ACCESS = Remedy(
 )
 
 
-def by_adoption(cause: Finding) -> Repair:
+def by_adoption(cause: Finding, *, has_logins: bool = True) -> Repair:
     """Return the repair that first adopts the cluster, and so writes a cluster file for it."""
-    return Repair.through(Means.ADOPTION, cause, "Adopt the cluster, and repair it")
+    purpose = "Adopt the cluster, and repair it"
+    if not has_logins:
+        purpose += (
+            ". That needs SSH to each host, also to this one, so add --host with their logins"
+        )
+    return Repair.through(Means.ADOPTION, cause, purpose)
 
 
 def needs_cluster_file(fault: Finding) -> bool:

@@ -354,7 +354,8 @@ class ForeignMembers:
 
     def adoption_if_possible(self, cause: Finding) -> list[Repair]:
         """Return the repair that adopts the cluster, or none if its files cannot be edited."""
-        return [by_adoption(cause)] if self.has_files else []
+        has_logins = any(member.host for member in self.diagnosis.evidence.installed)
+        return [by_adoption(cause, has_logins=has_logins)] if self.has_files else []
 
     def task(self, fault: Finding) -> ManualTask:
         """Return the task for a fault that `repair` cannot cure: to follow its finding.
