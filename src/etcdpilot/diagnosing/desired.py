@@ -71,13 +71,13 @@ UNFINISHED = {
 def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is None or evidence.desired.exists:
         return
-    if any(each.kind is OperationKind.FIRST_START for each in evidence.desired.unfinished):
-        what, why = "The first start of the cluster is not finished.", ""
-        remedy = NOT_CREATED.fix("Remove the cause if members have failed, and finish it")
-    elif any(each.answers for each in evidence.members):
+    if any(each.answers for each in evidence.members):
         what = "Members answer, but the state directory has no record of their cluster."
         why = "Its creation was interrupted, or it belongs to another state directory."
         remedy = NOT_CREATED.fix("Finish the creation, or find out whose it is")
+    elif any(each.kind is OperationKind.FIRST_START for each in evidence.desired.unfinished):
+        what, why = "The first start of the cluster is not finished.", ""
+        remedy = NOT_CREATED.fix("Remove the cause if members have failed, and finish it")
     elif any(each.handshake or each.signs.client_port.accepts for each in evidence.members):
         what = "Something listens at the addresses of members, but the state directory has no record of their cluster."
         why = "It was built from another machine or directory, or its creation was interrupted."

@@ -17,6 +17,8 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.clock import SystemClock
+from lab.support.etcd_versions import all_versions
+from lab.support.local.changing import Cluster, reserve_port_pairs
 from lab.support.local.raw_etcd import free_ports
 from tests.unit.clusters import cluster
 
@@ -136,3 +138,22 @@ def test_commands_do_not_wait_if_a_quorum_is_impossible(
     broken: list[str], silent: list[str], enough: bool
 ):
     assert is_wait_hopeless(broken, silent, cast(Any, context(formed=False))) is enough
+
+
+def test_after_a_failed_first_start_up_and_doctor_quote_the_last_lines(tmp_path):
+    (binaries := tmp_path / "bin").mkdir()
+    real = all_versions()[-1].directory
+    for tool in real.glob("etcd?tl"):
+        (binaries / tool.name).symlink_to(tool)
+    (binaries / "etcd").write_text(
+        f'#!/bin/sh\n[ "$1" != --version ] || exec {real}/etcd --version\n'
+        "echo vault.internal is sealed; echo See vault --help.; exit 3\n"
+    )
+    (binaries / "etcd").chmod(0o755)
+    site = Cluster.at(tmp_path, ETCDPILOT_ETCD=str(binaries))
+    try:
+        failed = site.run("up", "--port", str(reserve_port_pairs()[0][0]), code=6)
+        assert failed.err.count("vault.internal is sealed") == 1
+        assert "vault.internal is sealed" in site.run("doctor", code=1).out
+    finally:
+        site.destroy()
