@@ -44,7 +44,9 @@ FIREWALLS = {
     "ufw": "ufw allow 22/tcp && ufw --force enable",
     "iptables": "iptables -A INPUT -p tcp ! -i lo --dport 2379:2380 -j REJECT",
 }
-PRINTED_COMMAND = re.compile(r"^ +((?:nft|ufw|firewall-cmd|iptables|chmod) (?!is ).*?)\r?$", re.MULTILINE)
+PRINTED_COMMAND = re.compile(
+    r"^ +((?:nft|ufw|firewall-cmd|iptables|chmod) (?!is ).*?)\r?$", re.MULTILINE
+)
 
 
 def ask_for_sudo_password(hosts: Iterable[Host]) -> None:

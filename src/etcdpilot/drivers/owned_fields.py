@@ -92,6 +92,12 @@ def compared_part(document: KubeObject) -> KubeObject:
     return {"metadata": {"labels": document["metadata"]["labels"]}, "spec": document["spec"]}
 
 
+def version_of(document: KubeObject) -> str:
+    """Return a digest that changes with each edit that may be drift, but not with the status."""
+    parts = (compared_part(document), annotations_of(document).get(WRITTEN_ANNOTATION))
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
+
+
 def digest_of(fields: Iterable[OwnedField]) -> str:
     values = sorted((each.path, each.live) for each in fields)
     return hashlib.sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()[:16]

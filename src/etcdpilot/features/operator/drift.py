@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from etcdpilot.drivers.owned_fields import compared_part, write_owned
+from etcdpilot.drivers.owned_fields import version_of, write_owned
 from etcdpilot.drivers.pod_objects import MemberObjects, reference
 from etcdpilot.drivers.pod_services import SharedObjects
 from etcdpilot.features.operator.approval import digest_of
@@ -32,11 +32,6 @@ class LiveObjects:
     @property
     def version(self) -> str:
         return digest_of(*(x and version_of(x) for x in (*self.shared, *self.stateful_sets)))
-
-
-def version_of(document: KubeObject) -> str:
-    """Return a digest that changes with each edit that may be drift, but not with the status."""
-    return digest_of(compared_part(document), annotations_of(document).get(WRITTEN_ANNOTATION))
 
 
 async def revert_drift(report: ResourceReport, cluster: SelectedCluster) -> None:

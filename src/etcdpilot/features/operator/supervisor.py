@@ -9,9 +9,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NoReturn
 
+from etcdpilot.drivers.owned_fields import version_of
 from etcdpilot.features.operator.agenda import SETTLE_SECONDS, Agenda, RecorderAgenda, RoundOrder
 from etcdpilot.features.operator.backup_stream import wants_recorder
-from etcdpilot.features.operator.drift import version_of
 from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import lease_name

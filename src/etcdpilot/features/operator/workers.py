@@ -30,6 +30,7 @@ from etcdpilot.model.spec.watch import WATCH_VARIABLE
 
 # A spec must not get at the operator's own credentials, such as AWS_… or ETCDPILOT_PASSWORD.
 NOT_INHERITED = ("AWS_", "AZURE_", "GOOGLE_", "ETCD")
+SSH = "asyncssh"
 PRELOADED = ("workflows", "applying", "backups", "observing", "diagnosing", "drivers", "kube")
 
 
@@ -97,10 +98,14 @@ def serve() -> NoReturn:
 
 
 def preload() -> None:
+    """Import what rounds need. They use no SSH, so whatever imports its library is left out."""
+    sys.modules[SSH] = None  # type: ignore[assignment]
     for name in PRELOADED:
         package = import_module(f"etcdpilot.{name}")
         for each in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
-            import_module(each.name)
+            with suppress(ModuleNotFoundError):
+                import_module(each.name)
+    del sys.modules[SSH]
     import_module("etcdpilot.features.operator.round")
     import_module("etcdpilot.features.operator.backup_stream")
     gc.freeze()  # otherwise each child copies all pages when it collects garbage
