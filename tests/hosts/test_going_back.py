@@ -33,8 +33,8 @@ def test_one_host_and_a_login_are_enough_to_go_back(three_hosts, tmp_path):
     assert not site.etcdctl(f"{ROOT} get later | grep -qx x")
     until(lambda: site.etcdctl(f"{ROOT} put since x"), 60)
 
-    run(*way.restore, "--yes", code=3)
-    run(*printed_way_back(run(*way.restore, *WITH_LOSS)).keys, "--yes")
+    run(*way.restore, code=3)
+    run(*printed_way_back(run(*way.restore, "--yes")).keys, "--yes")
 
     assert all(site.etcdctl(f"{ROOT} get {key} | grep -qx x") for key in ("later", "since"))
     assert [files_of(host) for host in site.hosts] == before

@@ -90,7 +90,7 @@ def lose_the_majority(site, controller, guide, ledger):
     assert "OK" not in etcdctl(site, "etcd2", "put --command-timeout 1s unacknowledged 1")
 
     rebuild = guide.arguments("etcdpilot repair --host docker-host --rebuild")
-    assert HEADING not in controller.run(*rebuild, "--yes", timeout=600).stdout
+    assert HEADING in controller.run(*rebuild, "--yes", timeout=600).stdout
 
 
 def regret(site, controller, guide):
@@ -98,4 +98,4 @@ def regret(site, controller, guide):
     rebuild = guide.arguments("etcdpilot repair --host docker-host --rebuild")
     path = site.run("realpath etcd2/member.aside-*").stdout.split()[-1]
     wrong = controller.run(*rebuild, "--backup", f"etcd2:{path}", *WITH_LOSS, timeout=600)
-    controller.run(*printed_way_back(wrong.stdout).restore, *WITH_LOSS, timeout=600)
+    controller.run(*printed_way_back(wrong.stdout).restore, "--yes", timeout=600)

@@ -83,7 +83,7 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
         survivor.run(
             f"echo '{unit}' >/run/systemd/system/{client}.service; systemctl start {client}"
         )
-    assert HEADING not in reader.follow(*REPAIR)
+    assert HEADING in reader.follow(*REPAIR)
     assert [survivor.show(each, "ActiveState") for each in CLIENTS] == ["active"] * 2
     survivor.run(f"systemctl stop {' '.join(CLIENTS)}")
     assert [files_of(host) for host in ledger.hosts] == files
@@ -104,7 +104,7 @@ def regret(reader: Reader, ledger: Ledger) -> None:
     wrong = site.run(*repair, f"etcd-1:{path}", timeout=600)
     assert "lose_the_majority" not in ledger.etcdctl(first, "get", "/", "--prefix", "--keys-only")
     revision = ledger.status(first)["header"]["revision"]
-    site.run(*printed_way_back(wrong.stdout).restore, *WITH_LOSS, timeout=600)
+    site.run(*printed_way_back(wrong.stdout).restore, "--yes", timeout=600)
     assert ledger.status(first)["header"]["revision"] > revision
     assert [files_of(host) for host in ledger.hosts] == files
 

@@ -57,7 +57,7 @@ def rebuild_and_follow_the_printed_steps(user, guide):
 
 def regret(user, guide):
     """A snapshot of the data from before the rebuild is built, but the user goes back instead."""
-    assert user.ways_back == []
+    assert len(user.ways_back) == 1
     path = user.kept.output_of(f"ls -d {DATABASE}/etcd-old-*").strip()
     user.type(guide.command("systemctl stop k3s"), user.hosts)
     rebuild = (*guide.arguments("etcdpilot repair --rebuild --host"), "--accept-data-loss")

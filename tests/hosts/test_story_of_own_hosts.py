@@ -165,7 +165,7 @@ def restore(reader: Reader, ledger: Ledger) -> None:
     assert all("etcd.aside-" in host.output_of("ls /var/lib") for host in ledger.hosts)
     reader.follow("recover/restore", "etcdpilot backup save")
     ledger.check("regret")
-    undone = reader.site.run(*printed_way_back(restored).restore, "--yes-i-mean", reader.site.name)
+    undone = reader.site.run(*printed_way_back(restored).restore, "--yes")
     assert HEADING in undone.stdout
     ledger.keys = given_up
 

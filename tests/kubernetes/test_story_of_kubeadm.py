@@ -6,6 +6,8 @@ The other tests use the same cluster, because building one takes longer than mos
 from __future__ import annotations
 
 import json
+import re
+import shlex
 import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -193,8 +195,9 @@ def test_a_backup_is_restored_although_the_command_is_killed(
     assert int(cluster.kubectl(version)) > revision
 
     way = printed_way_back(restored.stdout)
-    assert "/registry/configmaps/default/too-late" in site.run(*way.keys).stdout
-    site.run(*way.restore, *MEANT, timeout=2 * PATIENCE)
+    instead = re.search(r"etcdpilot (backup diff .*)", site.run(*way.keys, code=3).stderr)[1]
+    assert "/registry/configmaps/default/too-late" in site.run(*shlex.split(instead)).stdout
+    site.run(*way.restore, "--yes", timeout=2 * PATIENCE)
     assert int(cluster.kubectl(version)) == revision
     assert manifests_of([node]) == before and site.has_nothing_to_do()
     wait_until_well(cluster, node)

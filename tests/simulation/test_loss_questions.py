@@ -114,7 +114,7 @@ def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkey
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
     user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
     text = user.type("restore latest").text
-    parts = ["is restored and verified", "The replaced data is kept", "Still to do", "backup save"]
+    parts = ["is restored and verified", "To undo this", "Still to do", "backup save"]
     assert re.findall("|".join(parts), text) == parts, text
 
 
@@ -125,4 +125,4 @@ def test_a_restore_that_ends_before_its_summary_leaves_the_tasks_to_the_next(beg
         patch.setattr("etcdpilot.workflows.change.way_back.begun", lambda _: True)
         user.type("restore latest")
     text = user.type("restore").text
-    assert "Nothing to do" in text and "The revision was raised" in text, text
+    assert "Nothing to do" in text and "the jump to revision" in text, text

@@ -2,6 +2,7 @@
 
 import pytest
 
+from etcdpilot.model.reports.undo_events import UndoEvent
 from etcdpilot.workflows.change import way_back
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.simulate.regrets import draw_regret, sequence_of
@@ -63,8 +64,8 @@ def test_a_repair_that_ends_before_its_summary_leaves_the_way_back_to_the_next(s
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
     _, second, third = run.transcript.split("$ etcdpilot repair")[1:4]
     assert "Nothing needs a repair" in second
-    assert "The replaced data is kept" in second
-    assert "The replaced data is kept" not in third
+    assert "To undo this" in second
+    assert "To undo this" not in third
 
 
 def test_the_volumes_of_nodes_that_were_not_lost_get_a_way_back(site):
@@ -82,8 +83,8 @@ def test_a_rebuild_asks_before_it_passes_over_newer_renamed_data(site, clients):
     assert "lacks writes of the kept copy" in run.transcript
 
 
-def copy_that_is_behind(copies):
-    return [each for each in copies if each.member == "etcd-0"]
+def copy_that_is_behind(event):
+    return next(each for each in event.copies if each.member == "etcd-0")
 
 
 def rename_without_contents(places, old, new, real=disk.rename):
@@ -93,7 +94,7 @@ def rename_without_contents(places, old, new, real=disk.rename):
 
 DEFECTS = {
     "printed no way back": (WRONG_BACKUP, way_back, "best_of_each_side", lambda _: []),
-    "leaves writes out": (WRONG_BACKUP, way_back, "best_of_each_side", copy_that_is_behind),
+    "leaves writes out": (WRONG_BACKUP, UndoEvent, "source", property(copy_that_is_behind)),
     "destroyed the last copy": (PUT_BACK, disk, "rename", rename_without_contents),
     "No copy in `backup list`": (RENAMED, disk.Disk, "visible", {}),
 }

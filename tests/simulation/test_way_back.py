@@ -1,4 +1,4 @@
-"""A command that gives up writes prints the way back to them, and others print none."""
+"""A command that replaces data prints the way back to it, and `undo` takes that way."""
 
 import json
 import shlex
@@ -38,20 +38,56 @@ def test_a_restore_can_be_undone_also_if_a_second_run_has_finished_it(begin, kil
     revision = user.world.leader.store.revision
     assert ways_back(must(user, "restart")) == []
 
-    (again,) = ways_back(follow(user, way["restore"]))
+    (again,) = ways_back(must(user, f"undo {way['name']} --yes"))
 
     assert KEY in user.world.leader.store.keys and user.world.leader.store.revision > revision
     assert again["copy"] != way["copy"]
 
 
-def test_a_changed_value_gets_a_way_back_although_no_key_is_lost(begin):
+def test_a_restore_that_loses_nothing_can_be_undone_too(begin):
     user = begin()
-    user.world.write = lambda _: None  # a write during the stop would get a way back by itself
-    for command in (f"kv put {KEY.decode()} old", "backup save", f"kv put {KEY.decode()} new"):
-        must(user, command)
+    user.world.write = lambda _: None
+    must(user, "backup save")
     (way,) = ways_back(must(user, "restore latest"))
-    follow(user, way["restore"])
-    assert "new" in user.type(f"kv get {KEY.decode()}").out
+    (event,) = json.loads(must(user, "undo --list").out)["events"]
+    assert (event["name"], event["copy"]) == (way["name"], way["copy"])
+
+
+def test_yes_needs_the_name_of_the_event(begin):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    (way,) = ways_back(must(user, "restore latest"))
+    refused = user.type("undo --yes")
+    assert refused.code == 3 and f"undo {way['name']}" in refused.text
+    assert KEY not in user.world.leader.store.keys
+
+
+def test_only_the_missing_keys_come_back(begin):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    (way,) = ways_back(must(user, "restore latest"))
+    must(user, "kv put /since 1")
+    must(user, f"undo {way['name']} --only-missing --yes")
+    assert {KEY, b"/since"} <= user.world.leader.store.keys.keys()
+
+
+@pytest.mark.parametrize("killed_at", ["rename", "start etcd-0"])
+def test_the_same_command_finishes_an_interrupted_undo(begin, killed_at):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    (way,) = ways_back(must(user, "restore latest"))
+    assert user.type(f"undo {way['name']} --yes", killed_at=killed_at).code == KILLED
+    assert f"undo {way['name']}" in user.type("undo --yes").text
+    must(user, f"undo {way['name']} --yes")
+    assert KEY in user.world.leader.store.keys
+
+
+def test_a_rejoin_is_not_undone_but_its_old_data_is_named(begin):
+    user = begin()
+    must(user, "member replace etcd-1 --allow-reduced-redundancy")
+    (event,) = json.loads(must(user, "undo --list").out)["events"]
+    refused = user.type("undo")
+    assert refused.code == 3 and event["kept"][0]["path"] in refused.text
 
 
 def test_objects_of_kubernetes_are_compared_and_not_written(begin):
@@ -59,6 +95,7 @@ def test_objects_of_kubernetes_are_compared_and_not_written(begin):
     must(user, "kv put /registry/pods/default/web 1")
     (way,) = ways_back(must(user, "restore latest"))
     assert way["missing_keys"] is None
+    assert user.type(f"undo {way['name']} --only-missing --yes").code == 3
     assert "/registry/pods/default/web" in follow(user, way["compare"]).out
 
 

@@ -35,6 +35,7 @@ CHANGE_NO_RECORD = (
     *("kv put", "kv del", "kv diff", "kv import", "kv flannel", "kv watch", "kv undo"),
     *("ctl", "confd", "check perf"),
     # They change the cluster through another command, which has a row.
+    "undo",
     *("dashboard", "monitor scrape", "operator run", "operator request", "operator approve"),
     # They write other files, or need no cluster.
     *(

@@ -110,7 +110,7 @@ class SimulatedRegret(RegretJudge):
         self.user, self.selection = user, user.site.selection
 
     def type(self, words, killed_at=0):
-        if words[0] == "repair" and "--yes" not in words:  # it has no terminal
+        if words[0] in ("repair", "undo") and "--yes" not in words:  # it has no terminal
             words = (*words, "--yes")
         result = self.user.type_literally(words, killed_at)
         return Output(result.code, result.text)

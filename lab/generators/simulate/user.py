@@ -84,7 +84,7 @@ class User:
         return Result(words, 0, "")
 
     def run(self, words, killed_at):
-        name = advice.parse(words)[0]
+        name = judged_as(advice.parse(words)[0], words)
         self.announce(name, words)
         if name == "pki import":
             self.site.sign_requests()
@@ -266,3 +266,12 @@ class User:
         ]
         busy = {each.machine.address for each in self.world.processes}
         return sorted(free, key=lambda host: (host in busy, bool(self.world.machines[host].files)))
+
+
+def judged_as(name, words):
+    """`undo` may do what the command may do for which it stands, and no more."""
+    if name != "undo":
+        return name
+    if "--list" in words:
+        return "backup list"
+    return "kv undo" if "--only-missing" in words else "restore"

@@ -59,7 +59,7 @@ class Mistake:
 
 @dataclass
 class Debt:
-    """What must come back: all writes with `restore`, and the keys with `kv undo`."""
+    """What must come back: all writes with a restore, or only the missing keys."""
 
     way: str
     left: set[str] = field(default_factory=set)
@@ -82,20 +82,18 @@ def in_use(copies: Iterable[Held]) -> list[Held]:
 
 def printed_commands(text: str) -> list[Words]:
     lines = PRINTED.findall(re.sub(r" \\\n +", " ", text))
-    ours = (line for line in lines if line.startswith(("repair", "restore", "recover", "kv undo")))
+    ours = (line for line in lines if line.startswith(("repair", "restore", "recover", "undo")))
     commands = dict.fromkeys(tuple(shlex.split(line)) for line in ours)
     return [each for each in commands if not any(map(PLACEHOLDER.fullmatch, each))]
 
 
 def ways_back(text: str) -> list[dict[str, Words]]:
-    """Find each pair of a `kv undo` and a `restore` that name the same copy."""
-    commands = printed_commands(text)
+    """Find each `undo`. With an option, it brings back only the missing keys."""
+    undoing = (each for each in printed_commands(text) if each[0] == "undo")
     return [
-        {"keys": undo, "restore": restore}
-        for undo in commands
-        if undo[0] == "kv" and "--backup" in undo
-        for restore in commands
-        if restore[:2] == ("restore", undo[undo.index("--backup") + 1])
+        {"keys": (*each, "--only-missing"), "restore": each}
+        for each in undoing
+        if "--only-missing" not in each
     ]
 
 
@@ -179,9 +177,8 @@ class RegretJudge(ABC):
             typed.add(words)
             code, text = self.type_without_loss(words)
             self.last.printed += text
-            typed |= {each["restore"] for each in ways_back(text)}
             offered = [
-                each for each in printed_commands(text) if each[0] != "kv" and each not in typed
+                each for each in printed_commands(text) if each[0] != "undo" and each not in typed
             ]
             if code == 0 or not offered:
                 return

@@ -43,10 +43,10 @@ async def renamed(name: str, path: str, suffix: str, context: StepContext) -> st
 
 async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     from etcdpilot.applying.given_up import (
-        judge_if_returned,
+        note_if_returned,
     )  # a first start must not wait for gRPC
 
-    await judge_if_returned(step.member, context)
+    await note_if_returned(step.member, context)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
         context.kept_at[step] = kept

@@ -1,22 +1,17 @@
-"""Finds out which members have writes that a restore gives up, at the moment of their stop.
+"""Records the old members' data when a restore has stopped them, for the way back.
 
-Members that serve are judged by their answers, so that no reading of files prolongs the outage.
-Only beside a member that is down, the WAL of their leader is read too.
+Members that served are described by their last answers, so that no reading of files prolongs the
+outage. Files are read only beside a member that was down, which may have another history.
 """
 
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.old_members import Hosts
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.samples import counterparts_in
-from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known
@@ -26,14 +21,12 @@ from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Restore, RestoreSource
 from etcdpilot.model.steps.restore_steps import RESCUED
-from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.observing.starts.data_files import data_at, entries_at
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import has_switched, last_restore
 
-COMPARING_SECONDS = 1.0
 READING_SECONDS = 60.0
 
 
@@ -42,55 +35,27 @@ class LastAnswers:
     """What the old members have said right before their stop."""
 
     statuses: Mapping[str, MemberStatus]
-    unchanged: tuple[str, ...] = ()  # leaders with exactly the keys of the snapshot
     is_of_kubernetes: bool = False
 
-    def leader_of(self, name: str) -> str:
-        """Name the member that has all writes of this one. Without a leader, that is itself."""
+    def has_served(self, name: str) -> bool:
+        """Tell whether this member and its leader have both answered."""
         own = self.statuses.get(name)
-        for other, status in self.statuses.items():
-            is_same = own and (own.cluster_id, own.leader) == (status.cluster_id, status.leader)
-            if is_same and status.is_leader:
-                return other
-        return name
+        leaders = {(x.cluster_id, x.member_id) for x in self.statuses.values() if x.is_leader}
+        return own is not None and (own.cluster_id, own.leader) in leaders
 
 
 async def last_answers(
     statuses: Mapping[str, MemberStatus], source: RestoreSource, context: StepContext
 ) -> LastAnswers:
-    """Compare the keys, because an earlier restore and test writes also raise the revision.
-
-    Users may have changed without a key, so a cluster with users never counts as unchanged.
-    """
-    if source.old_logs is not None or not statuses:
-        return LastAnswers(statuses)
-    connection, unchanged = context.connection, []
-    has_users = source.auth_enabled or source.auth_was_enabled or context.wanted.auth
-    for name, status in statuses.items():
-        if status.is_leader and name in connection.endpoints and not has_users:
-            member = connection.client().at(connection.endpoints[name])
-            if await has_accounts(member):
-                continue
-            counts = await count_differences(member, Path(source.path), seconds=COMPARING_SECONDS)
-            if isinstance(counts, Known) and not (
-                counts.value.lost or counts.value.changed or counts.value.added
-            ):
-                unchanged.append(name)
-    return LastAnswers(statuses, tuple(unchanged), await serves_kubernetes(connection))
-
-
-async def has_accounts(member: CoreClient) -> bool:
-    """Tell whether it may have users or roles. They can exist while authentication is off."""
-    with suppress(EtcdpilotError, TimeoutError):
-        async with asyncio.timeout(COMPARING_SECONDS):
-            return bool(await member.auth.roles() or await member.auth.users())
-    return True
+    """Add whether Kubernetes uses these members. A recovery has read that from their files."""
+    must_ask = bool(statuses) and source.old_logs is None
+    return LastAnswers(statuses, must_ask and await serves_kubernetes(context.connection))
 
 
 async def note_stopped(
     hosts: Hosts, answers: LastAnswers, restore: Restore, context: StepContext
 ) -> None:
-    """Record the stopped members whose writes the restored cluster will lack."""
+    """Record the data of the stopped members, which the restore is about to set aside."""
     rescued = {name: path for name, path in restore.kept if path.endswith(RESCUED)}
     if restore.source.old_logs is None:
         old = {
@@ -99,8 +64,8 @@ async def note_stopped(
             if (host.data.has_member or name in rescued)
             and host.data.cluster_id != restore.cluster_id
         }
-        await judge_old_members(old, rescued, answers, restore.source, context)
-    # A recovery has judged them already. But a leader may have accepted more writes since, and a
+        await note_old_members(old, rescued, answers, restore.source, context)
+    # A recovery has recorded them already. But a leader may have accepted more writes since, and a
     # copy of deleted files lacks the last ones.
     ranked = []
     for copy in (each for each in context.state.read(GIVEN_UP) if not each.name):
@@ -112,8 +77,8 @@ async def note_stopped(
         note_place(context.state, name, path)
 
 
-async def judge_if_returned(name: str, context: StepContext) -> None:
-    """Judge a lost member that may have come back after the stop of a restore."""
+async def note_if_returned(name: str, context: StepContext) -> None:
+    """Record the data of a lost member that has come back after the stop of a restore."""
     restore = last_restore(context.state)
     if restore is None or name in restore.members or not has_switched(context.state, restore):
         return
@@ -121,10 +86,10 @@ async def judge_if_returned(name: str, context: StepContext) -> None:
         return
     if any(each.member == name and not each.name for each in context.state.read(GIVEN_UP)):
         return
-    data, source = await files_of(name, context), restore.source
-    if data and data.cluster_id != restore.cluster_id and goes_beyond(data, source):
+    data = await files_of(name, context)
+    if data and data.cluster_id != restore.cluster_id and leads_somewhere(data):
         copy = DataCopy(name, "").with_files(data)
-        (own,) = as_sides([copy], is_of_kubernetes=source.programs.kubernetes)
+        (own,) = as_sides([copy], is_of_kubernetes=restore.source.programs.kubernetes)
         side = restore.lost if name in restore.lost else own.side
         note_given_up(context.state, [replace(own, side=side)], context.clock.now())
 
@@ -139,49 +104,40 @@ async def has_unread_volume(name: str, restore: Restore, context: StepContext) -
     return False
 
 
-async def judge_old_members(
+async def note_old_members(
     old: Mapping[str, str],
     rescued: Mapping[str, str],
     answers: LastAnswers,
     source: RestoreSource,
     context: StepContext,
 ) -> None:
-    """Record which old members have writes that the source lacks. An unread one may have any.
+    """Record the old members by their histories.
 
     `old` has their cluster IDs, and `rescued` the copies of deleted files, both by name.
     """
-    leaders = {name: x if (x := answers.leader_of(name)) in old else name for name in old}
     is_of_kubernetes = answers.is_of_kubernetes or source.programs.kubernetes
-    ahead: dict[str, DataCopy] = {}
-    for name in dict.fromkeys(leaders.values()):
-        status, copy = answers.statuses.get(name), DataCopy(name, old[name])
-        is_unchanged = name in answers.unchanged
-        is_further = status and status.is_leader and status.revision > source.revision
-        data = None
-        if is_unchanged or not is_further:
-            data = await files_of(name, context, rescued.get(name, ""))
-        if data is None:
-            ahead[name] = copy
-        elif status and is_unchanged and data.log.written <= status.raft_index:
-            continue
-        elif goes_beyond(data, source):
-            ahead[name] = copy.with_files(data)
-            is_of_kubernetes |= any(each.key.startswith(REGISTRY_PREFIX) for each in data.writes)
     copies = []
-    for name in (each for each in old if leaders[each] in ahead):
-        status = answers.statuses.get(name)
-        has_leader = status and (status.is_leader or leaders[name] != name)
-        copies.append(as_answered(name, status) if status and has_leader else ahead[name])
-    copies = [await comparable(x, copies, context) if x.name in ahead else x for x in copies]
+    for name, cluster_id in old.items():
+        if answers.has_served(name):
+            copies.append(as_answered(name, answers.statuses[name]))
+            continue
+        data = await files_of(name, context, rescued.get(name, ""))
+        if data is None:
+            copies.append(DataCopy(name, cluster_id))
+        elif leads_somewhere(data):
+            copies.append(DataCopy(name, cluster_id).with_files(data))
+            is_of_kubernetes |= any(each.key.startswith(REGISTRY_PREFIX) for each in data.writes)
+    copies = [await comparable(copy, copies, context) for copy in copies]
     sides = as_sides(copies, is_of_kubernetes=is_of_kubernetes)
-    note_given_up(context.state, sides, context.clock.now(), judged=old)
+    note_given_up(context.state, sides, context.clock.now(), old, source.name)
 
 
 async def comparable(copy: DataCopy, copies: Sequence[DataCopy], context: StepContext) -> DataCopy:
     """Add the entries of its WAL that tell a member that is behind from one of another history."""
     others = (x for x in copies if x is not copy and compare(copy, x) is Relation.UNKNOWN)
     indexes = {at for each in others for at in each.log.anchors}
-    if not (indexes and copy.log.last):
+    is_follower = copy.leader and as_hex(copy.leader) != copy.member_id
+    if is_follower or not (indexes and copy.log.last):
         return copy
     driver = context.driver(copy.name)
     with suppress(EtcdpilotError, TimeoutError):
@@ -209,21 +165,6 @@ async def files_of(name: str, context: StepContext, copy: str = "") -> DataRepor
     return None
 
 
-def goes_beyond(data: DataReport, source: RestoreSource) -> bool:
-    """Tell whether these files can give a write that the snapshot lacks."""
-    is_restorable = data.revision or data.in_the_way or not data.damage
-    if data.has_no_write or not is_restorable:
-        return False
-    if (data.revision or 0) > source.revision:
-        return True
-    try:
-        with BoltFile.open(Path(source.path)) as snapshot:
-            index = read_progress(snapshot).consistent_index
-            pairs = counterparts_in(snapshot, data.writes, reads_all=False)
-    except (OSError, Corrupt):  # another machine has begun this restore
-        return True
-    if len(pairs) < min(1, len(data.writes)) or any(own != theirs for own, theirs in pairs):
-        return True  # nothing shows that they have one history
-    if source.moment and data.revision and data.unapplied is not None:  # it has no raft index
-        return data.revision + data.unapplied > source.revision
-    return data.log.written > index
+def leads_somewhere(data: DataReport) -> bool:
+    """Tell whether these files have a write, and can be restored."""
+    return not data.has_no_write and bool(data.revision or data.in_the_way or not data.damage)

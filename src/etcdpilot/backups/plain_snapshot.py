@@ -42,6 +42,7 @@ ACCEPTED = (
 ANOTHER = "If it is a copy, fetch it again. Otherwise use another backup."
 TEXT_AFTER = "Text follows the snapshot, as from redirected output. It is ignored."
 NOT_READ = (FaultKind.NOT_A_SNAPSHOT, FaultKind.NO_KEY, FaultKind.NOT_AUTHENTIC)
+WAL_APPLIED = "The WAL of this data directory was applied to a copy of its database"
 UNCHECKED_VALUES = "A data directory has no checksum. Damage inside a value cannot be seen."
 
 
@@ -236,7 +237,7 @@ async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
     applied = plural(result.replayed, "entry", "entries")
     notes = (
         *directory.notes,
-        f"The WAL of this data directory was applied to a copy of its database ({applied}).",
+        f"{WAL_APPLIED} ({applied}).",
         *([f"Damage was repaired in the copy, without loss: {damage}."] if damage else []),
         *result.notes,
         *([] if result.are_values_checked else [UNCHECKED_VALUES]),

@@ -47,12 +47,12 @@ MAIN_SECTIONS = {
         "upgrade": ("cli.upgrade", "Upgrade or downgrade etcd, one member at a time."),
         "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
         "down": ("cli.down", "Stop all members. The data is kept."),
-        "destroy": ("cli.destroy", "Tear down a cluster. The data is kept."),
     },
     "Protect": {
         "upkeep": ("cli.upkeep", "Install one timer for backups, certificates and defrag."),
         "backup": ("cli.backup", "Save, check, inspect and delete backups."),
         "restore": ("cli.restore", "Restore the whole cluster from a snapshot."),
+        "undo": ("cli.undo", "Go back to the data from before a restore or a repair."),
         "pki": ("cli.pki", "Show, renew, issue and replace certificates."),
     },
     "Use": {
@@ -72,6 +72,7 @@ SECTIONS = MAIN_SECTIONS | {
     },
     "Less common changes": {
         "plan": ("cli.plan", "Show what `apply` would do."),
+        "destroy": ("cli.destroy", "Tear down a cluster. The data is kept."),
         "migrate": ("cli.migrate", "Move a running cluster to other hosts."),
         "recover": ("cli.recover", "Run one recovery by hand. `repair` chooses it for you."),
         "defrag": ("cli.defrag", "Return free space in the databases to the disks."),

@@ -12,8 +12,9 @@ import click
 from etcdpilot.console import invocation
 from etcdpilot.console.groups import flag
 from etcdpilot.console.options import TOOLS_IMAGE
-from etcdpilot.console.restores import LOST
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.console.restores import DETAILS, LOST
+from etcdpilot.model.code_names import OPTION_NOT_HONOURED
+from etcdpilot.model.errors import EtcdpilotError, Refused
 
 if TYPE_CHECKING:
     from etcdpilot.console.repair.terminal import RepairTerminal
@@ -35,7 +36,7 @@ def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | N
 @click.command()
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
 @flag("--dry-run", help="Show the cause and the first plan. Change nothing.")
-@flag("--details", help="Print each step as it ends, and all tables in full.")
+@DETAILS
 @LOST
 @click.option(
     "--new-host", multiple=True, metavar="HOST…", help="Hosts for the members that are --lost."
@@ -89,6 +90,12 @@ def repair(
 
     if wal_dir and not data_dir:
         raise click.UsageError("--wal-dir needs --data-dir.")
+    if data_dir and (new_host or allowed["reset_password"]):
+        what = (
+            "--data-dir repairs only that directory. It installs no member, and sets no password."
+        )
+        remedy = "Leave out --new-host and --reset-password."
+        raise Refused(what, remedy=remedy, code=OPTION_NOT_HONOURED)
     call = replace(call, external=call.external.with_password())
     answers = answering_options(lost, new_host, member, allowed)
     adoption = adoption_options(call, ca_key, etcd_dir)

@@ -8,7 +8,7 @@ from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment, revision_option
 from etcdpilot.console.options import MEANT
-from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST
+from etcdpilot.console.restores import CONFIRMED, DETAILS, KEEP_REVISIONS, LOST
 from etcdpilot.console.state_copies import TRUST_STATE_COPY
 from etcdpilot.model.moments import PastMoment
 
@@ -42,6 +42,7 @@ from etcdpilot.model.moments import PastMoment
 @flag("--without-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
 @flag("--of-another-cluster", "of_another", help="Accept a snapshot of another cluster.")
 @KEEP_REVISIONS
+@DETAILS
 @CONFIRMED
 @MEANT
 @shared(EVENTS, DIFF)
@@ -62,14 +63,16 @@ def restore(
     without_checksum: bool,
     of_another: bool,
     keep_revisions: bool,
+    details: bool,
     meant: str | None,
 ) -> None:
     """Restore the whole cluster from a backup, or to a recorded moment. The cluster loses
     everything that was written after that.
 
     All members stop for a moment and start as a new cluster. The old data is renamed and stays on
-    the hosts. FILE may be encrypted, compressed, an archive, or a data directory, whose WAL is
-    applied. If the hosts and the state are lost, the state comes from the store too.
+    the hosts, so `undo` can go back to it. FILE may be encrypted, compressed, an archive, or a data
+    directory, whose WAL is applied. If the hosts and the state are lost, the state comes from the
+    store too.
 
     Without FILE or a moment, an interrupted restore continues. To bring back only some keys, see
     `kv undo`.
@@ -105,6 +108,7 @@ def restore(
         of_another=of_another,
         ignore_hash=ignore_hash,
         without_checksum=without_checksum,
+        details=details,
     )
     with restore_run.assumed_state:
         if is_own_backup:

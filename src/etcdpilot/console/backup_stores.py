@@ -253,7 +253,7 @@ class Finder:
     @asynccontextmanager
     async def snapshot(self, word: str, *, quiet: bool = False) -> AsyncIterator[BackupInput]:
         """As a plain file. Unless `quiet`, says on standard error how that was made."""
-        from etcdpilot.backups.plain_snapshot import readable
+        from etcdpilot.backups.plain_snapshot import WAL_APPLIED, readable
         from etcdpilot.backups.verification import snapshot_at, snapshot_named
 
         async with AsyncExitStack() as stack:
@@ -268,7 +268,10 @@ class Finder:
                 found = await stack.enter_async_context(opening)
             for note in () if quiet else found.notes:
                 mark = "! " if note.startswith("! ") else ""
-                click.echo(clean(f"{mark}{found.name}: {note.removeprefix(mark)}"), err=True)
+                if is_on_member(word) and note.startswith(WAL_APPLIED):
+                    continue  # as for every kept copy
+                name = "" if is_on_member(word) else f"{found.name}: "
+                click.echo(clean(f"{mark}{name}{note.removeprefix(mark)}"), err=True)
             yield found
 
     async def v2_export(self, word: str, manifest: Manifest | None) -> bytes:

@@ -83,7 +83,7 @@ class Terminal:
         """
         from etcdpilot.console.way_back import way_back_document, way_back_text
 
-        text = "\n" + way_back_text(ways)
+        text = way_back_text(ways)
         if self.format is Format.EVENTS:
             entries = [way_back_document(each) for each in ways]
             text = documents.line({"event": "way-back", "way_back": entries})
@@ -221,10 +221,9 @@ def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
         """Ask whether to carry out the plan, and raise Refused unless the answer is yes."""
         if yes:
             return
-        steps = "this step" if len(plan.steps) == 1 else f"these {len(plan.steps)} steps"
         what = "Change the cluster file?"
         if plan.steps:
-            what = f"Carry out {steps} on {context.wanted.name}{whereabouts(context)}?"
+            what = f"Carry out {steps_of(plan)} on {context.wanted.name}{whereabouts(context)}?"
         if plan.retention and plan.steps:
             what = f"{what.removesuffix('?')}, and keep fewer backups?"
         elif plan.retention:
@@ -232,6 +231,11 @@ def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
         confirm(f"{first()} {what}".strip())
 
     return ask
+
+
+def steps_of(plan: Plan) -> str:
+    """Refer to the steps of a plan in a question."""
+    return "this step" if len(plan.steps) == 1 else f"these {len(plan.steps)} steps"
 
 
 def require_named_removals(plan: Plan, named: Collection[str]) -> None:

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import sys
+from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
 import click
@@ -60,6 +61,9 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     cluster = cast("SelectedCluster | None", call.get("cluster"))
     typed = selection(call)
     failed = Command.recorded(typed.verb).plus("{}", typed.arguments)
+    if getattr(error, "lacks_user", False) and typed.takes_user:
+        again = replace(Command.recorded(typed.verb), again=True).plus("--user root")
+        error.advice = Remedy(error.advice, "As root, whose password it then asks for:", again)
     advised = first_repair(error.advice)
     is_failed_repair = isinstance(error, ClusterFailed) and failed.verb in PURPOSES
     if cluster is None or failed.verb in ("doctor", "status", "repair"):

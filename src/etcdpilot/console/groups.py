@@ -130,3 +130,33 @@ class RenamedOption(click.Option):
 
 renamed_option = partial(click.option, cls=RenamedOption)
 flag = partial(click.option, is_flag=True)
+
+
+def run_in_place(words: list[str], without: tuple[str, ...] = ()) -> None:
+    """Run another command of etcdpilot, as if the user had typed it in place of the running one.
+
+    It gets those of the typed options that it has too, except the ones in `without`.
+    """
+    ctx = click.get_current_context()
+    root = ctx.find_root()
+    target = root.command
+    for word in words:
+        if isinstance(target, click.Group):
+            target = target.get_command(root, word) or target
+    accepted = {name for option in target.params for name in option.opts}
+    typed, _, _ = ctx.command.make_parser(ctx).parse_args([*ctx.meta.get(TYPED, ())])
+    for option in ctx.command.params:
+        name, value = spelling_of(option), typed.get(option.name or "")
+        is_own = name in (*without, "--timeout", "--verbose")  # these two are in effect already
+        if not isinstance(option, click.Option) or name not in accepted or is_own:
+            continue
+        if option.is_flag and value is True:
+            words = [*words, name]
+        elif isinstance(value, str | list):
+            values = value if isinstance(value, list) else [value]
+            words = [*words, *(f"{name}={each}" for each in values)]
+    assert isinstance(root.command, click.Group)
+    verb, command, arguments = root.command.resolve_command(root, words)
+    assert command is not None
+    with command.make_context(verb, arguments, parent=root) as own:
+        command.invoke(own)

@@ -110,7 +110,8 @@ async def selected_copies(
     ids = {each.cluster_id for each in kept.copies if each.cluster_id}
     with suppress(EtcdpilotError, TimeoutError):
         async with asyncio.timeout(seconds), opened(cluster, cluster) as context:
-            ids.add(context.identity.cluster_id)
+            kept = replace(kept, cluster_id=context.identity.cluster_id)
+            ids.add(kept.cluster_id)
     files = (copy for each in ids for copy in copies_in_state(state_home() / "clusters" / each))
     unread = dict(cluster.on_hosts.unread_hosts) if cluster.on_hosts else {}
     return kept.plus(files, unread if sites else {"the cluster": NO_HOSTS})

@@ -7,7 +7,15 @@ from etcdpilot.console.text import clean, columns, columns_with_paths, indented,
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.key_counts import KeyCounts
-from etcdpilot.model.losses import COPY_COLUMNS, KeyLoss, ListedCopy, LossCause, LossReport
+from etcdpilot.model.losses import (
+    COPY_COLUMNS,
+    CopyOrigin,
+    KeyLoss,
+    ListedCopy,
+    LossCause,
+    LossReport,
+)
+from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.units import plural
 
@@ -17,9 +25,25 @@ def cause_lines(causes: Iterable[LossCause]) -> list[str]:
     return [wrapped("! ", Remedy(cause.sentence)) for cause in causes]
 
 
-def copies_text(loss: LossReport) -> str:
-    """Return the table of the copies of the data, with their ages and revisions."""
-    return columns_with_paths(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
+def copies_text(loss: LossReport, *, is_brief: bool = False) -> str:
+    """Return the table of the copies of the data, with their ages and revisions.
+
+    If it `is_brief`, members that are alike share a row. A kept copy that the user has named has
+    its short name, and beside it others stand only if they are offered.
+    """
+    if not is_brief:
+        return columns_with_paths(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
+    is_named = bool(loss.used) and loss.copy(loss.used).origin is CopyOrigin.KEPT
+    rows: dict[tuple[str, ...], list[str]] = {}
+    for copy in loss.shown_copies:
+        name, *cells = loss.row_of(copy)
+        is_kept = copy.origin is CopyOrigin.KEPT
+        if is_named and is_kept and name not in (loss.used, *loss.offers):
+            continue
+        group = "" if copy.runs else name
+        rows.setdefault((group, *cells), []).append(label_of(name) if name == loss.used else name)
+    table = [(", ".join(names), *cells) for (_, *cells), names in rows.items()]
+    return columns_with_paths(COPY_COLUMNS, table)
 
 
 def consequence_texts(loss: LossReport, cluster: Selection | None = None) -> list[str]:

@@ -1,21 +1,27 @@
 """Runs `restore` on a terminal: finds the state and the data, asks, and restores."""
 
 import asyncio
-from contextlib import ExitStack
+import time
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache, partial
+from itertools import takewhile
 from pathlib import Path
+from typing import Any
 
 import click
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
+from etcdpilot.console import plans
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, is_path, key_options
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.dialog import Terminal, confirm
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.repair.screen import RepairScreen
+from etcdpilot.console.repair.steps import PlanPrinter
 from etcdpilot.console.restores import (
     backup_text,
     confirm_restore,
@@ -24,20 +30,26 @@ from etcdpilot.console.restores import (
     tasks_text,
 )
 from etcdpilot.console.state_copies import believes, given_keys
-from etcdpilot.console.text import clean
+from etcdpilot.console.text import clean, wrapped
 from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.steps.node_steps import StopControlPlane
+from etcdpilot.model.steps.restore_steps import (
+    PrepareData,
+)
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.cancel_restore import cancelling
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute, preview
+from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.kept_copies import is_kept
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.state import lost_site
@@ -46,17 +58,45 @@ from etcdpilot.workflows.state.stored_states import StateRequest
 tell = partial(say, err=True)
 
 
-class AgreedTerminal(Terminal):
+@dataclass
+class RestorePrinter(PlanPrinter):
+    """Shows a restore on one screen. It lists only the steps that not every restore has."""
+
+    sets_plan_apart = False
+
+    def text_of_steps(self, plan: Plan) -> str:
+        """Word the plan in full with --details, in a dry run, or if it continues a restore."""
+        steps = [each.step for each in plan.steps]
+        before = list(takewhile(lambda step: not isinstance(step, PrepareData), steps))
+        if self.screen.shows_details or self.details or IS_DRY_RUN.get() or before == steps:
+            return super().text_of_steps(plan)
+        of_clients = (step for step in steps if isinstance(step, StopControlPlane))
+        unusual = dict.fromkeys((*before, *of_clients))
+        lines = (wrapped("  also: ", clean(step.title)) for step in unusual)
+        return "\n".join([wrapped("", plans.plan_heading(plan)), *lines])
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        """Remember the error of a restore that has left the cluster unhealthy."""
+        click.get_current_context().obj["unhealthy"] = unhealthy
+
+
+@dataclass
+class Agreed:
     """Goes on, without asking again, with a restore whose plan the user has confirmed."""
+
+    terminal: Terminal
 
     def show_plan(self, plan: Plan) -> None:
         """Print the plan only if it has refusals, because the user has already seen it."""
         if plan.refusals:
-            super().show_plan(plan)
+            self.terminal.show_plan(plan)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """Ask nothing, because the user has already agreed."""
-        pass
+
+    def __getattr__(self, name: str) -> Any:
+        """Leave the progress and the end to the terminal."""
+        return getattr(self.terminal, name)
 
 
 @dataclass
@@ -77,6 +117,7 @@ class RestoreRun:
     of_another: bool = False
     ignore_hash: bool = False
     without_checksum: bool = False
+    details: bool = False
     site: lost_site.SiteState | None = None
     assumed_state: ExitStack = field(default_factory=ExitStack)
 
@@ -159,7 +200,8 @@ class RestoreRun:
             asyncio.run(self.open_and_restore(continues=True))
         if self.call.prints_text:
             completed = restore.completed_restore(cluster.state)
-            print_ending(cluster.wanted, completed, lost_site.closing_advice(cluster))
+            last_task = lost_site.closing_advice(cluster)
+            print_ending(cluster.wanted, completed, last_task, shows_details=self.details)
 
     def print_nothing_to_do(self, cluster: SelectedCluster, last: Restore) -> None:
         """Say that the last restore is complete, and how to undo it if that was never shown."""
@@ -209,7 +251,7 @@ class RestoreRun:
             if not (self.into or self.is_file):
                 store = finder.where.store
                 await lost_site.warn_of_other_cas(cluster, store, name, self.command, tell)
-            if file.manifest is not None and moment is None and call.prints_text:
+            if file.manifest is not None and moment is None and call.prints_text and self.details:
                 say(backup_text(file.name, file.manifest, datetime.now(UTC)))
             accepts_any_cluster = (
                 self.of_another or bool(REQUESTED.get()) or is_kept(name, cluster.state)
@@ -232,14 +274,23 @@ class RestoreRun:
         The state of a lost site is written only after the user has agreed to a preview of the plan.
         """
         target = self.target()
-        terminal = Terminal(confirm_restore(self.meant, yes=self.call.yes), self.call.format)
+        question, screen = (
+            confirm_restore(self.meant, yes=self.call.yes),
+            RepairScreen(self.details),
+        )
+        terminal: Dialog = Terminal(question, self.call.format)
+        if self.call.prints_text:
+            terminal = RestorePrinter(question, screen=screen)
         change = restore.restoring(target.state, file, self.options, continues=continues)
         if self.site is not None and not self.call.dry_run:
             await preview(target.file, target.state, change, terminal)
             self.assumed_state.close()
             self.site.install()
-            terminal = AgreedTerminal(terminal.question, terminal.format)
-        await execute(target.file, target.state, change, terminal)
+            assert isinstance(terminal, Terminal)
+            terminal = Agreed(terminal)
+        beating = screen.heartbeat.beating(time.monotonic(), err=False)
+        with beating if self.call.prints_text else nullcontext():
+            await execute(target.file, target.state, change, terminal)
 
 
 def source_state(call: Invocation) -> Path | None:

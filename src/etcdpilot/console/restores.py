@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import (
+    WAYS_BACK,
     Question,
     cluster_and_place,
     confirm,
@@ -18,6 +19,7 @@ from etcdpilot.console.dialog import (
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
 from etcdpilot.model.units import briefly, plural
 
@@ -46,6 +48,7 @@ KEEP_REVISIONS = flag(
     "--keep-revisions",
     help="Keep the revision of the data. Without this option it is raised, so that watches notice the change.",
 )
+DETAILS = flag("--details", help="Print each step, and all tables in full.")
 CONFIRMED = flag(
     "--yes", help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean."
 )
@@ -61,10 +64,10 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
         """Get the consent to a plan that restores, or raise Refused."""
         name = context.wanted.name
         sources = (each.step.source for each in plan.steps if isinstance(each.step, PrepareData))
-        source = next(sources, "the snapshot")
+        source = label_of(next(sources, "the snapshot"))
         if not context.wanted.abilities.is_confirmed_by_name:
             if not yes and meant != name:
-                confirm(f"Restore {name} from {source}? Writes that are not in it are lost.")
+                confirm(f"Restore {name} from {source}?")
             return
         refused = f"{name} was not restored."
         why = f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name."
@@ -106,23 +109,28 @@ def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutc
     return RestoreOutcome(f"{wanted.name} is {verdict}.", losses, kept, tasks)
 
 
-def print_ending(wanted: ClusterSpec, restore: Restore | None, last_task: Remedy) -> None:
+def print_ending(
+    wanted: ClusterSpec, restore: Restore | None, last_task: Remedy, *, shows_details: bool = True
+) -> None:
     """Print how a restore has ended, then its way back, and last what the user must still do."""
     outcome = restore_outcome(wanted, restore)
+    ctx = click.get_current_context()
+    if ctx.meta.get(WAYS_BACK) and not shows_details:  # `undo` knows where the old data is
+        outcome = replace(outcome, kept=())
     say(result_text(wanted, outcome))
-    print_ways_back(click.get_current_context())
-    say("\n" + tasks_text([task for task in (*outcome.tasks, last_task) if task]))
+    print_ways_back(ctx)
+    say(tasks_text([task for task in (*outcome.tasks, last_task) if task]))
 
 
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     """Say how a restore has ended, where the old data is, and what the user must do now."""
     outcome = restore_outcome(wanted, restore)
-    return f"{result_text(wanted, outcome)}\n{tasks_text(outcome.tasks)}"
+    return f"\n{result_text(wanted, outcome)}\n{tasks_text(outcome.tasks)}"
 
 
 def result_text(wanted: ClusterSpec, outcome: RestoreOutcome) -> str:
     """Give the verdict of a restore, the places of the old data, and the losses."""
-    lines = ["", outcome.verdict]
+    lines = [outcome.verdict]
     if outcome.kept:
         where = "in these volumes" if wanted.pods else "on the hosts"
         lines.append(f"The data from before was kept {where}:")
@@ -144,8 +152,7 @@ def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Re
         return [Remedy(others)]
     if restore.bump:
         others = (
-            f"The revision was raised to {restore.first_revision}, so that clients that watch keys notice the restore. "
-            "Restart those that do not notice it."
+            f"Restart clients whose watches miss the jump to revision {restore.first_revision}."
         )
     programs: tuple[Advice, ...] = ()
     if lines := restore.source.programs.after_restore:

@@ -106,7 +106,7 @@ def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
     reasons = {each.denied.why: each.denied.remedy for each in evidence.members if each.denied}
     refused = refused_login(evidence)
     for why, remedy in reasons.items():
-        advice = Remedy(remedy + " For example: --user root", IF_LOST)
+        advice = Remedy(remedy, "For example:", Command("doctor --user root"), IF_LOST)
         yield Finding.error(
             "AUTH-004",
             CLUSTER,

@@ -184,21 +184,18 @@ def is_connected(member_id: str, evidence: ClusterEvidence) -> bool:
     )
 
 
-def may_serve_apart(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
-    """Tell whether a member that refuses our login or TLS may serve as a second cluster.
+def serving_apart(evidence: ClusterEvidence) -> list[MemberEvidence]:
+    """Return the members that refuse us while others answer, and may be a second cluster.
 
-    It does not if a member that answers us is connected to it. Members that refuse us do not count
+    A member is none if one that answers is connected to it. Members that refuse us do not count
     for that: they may be on its side.
     """
-    refuses_login = member.denied is not None and isinstance(member.read, Known)
-    refuses_tls = member.signs.refuses_tls and not member.signs.lacks_leader
-    if isinstance(member.status, Known) or not (refuses_login or refuses_tls):
-        return False
     answering, connected = statuses_of(evidence), set[str]()
     for name, metrics in metrics_of(evidence).items():
         if name in answering:
             connected.update(peer for peer, is_active in metrics.connected if is_active)
-    return bool(answering) and not (member.entry and as_hex(member.entry.id) in connected)
+    refusing = (each for each in evidence.members if answering and each.signs.may_serve_apart)
+    return [each for each in refusing if not (each.entry and as_hex(each.entry.id) in connected)]
 
 
 def members_of(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:

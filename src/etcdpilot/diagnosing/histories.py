@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, may_serve_apart
+from etcdpilot.diagnosing.cluster_state import CLUSTER, serving_apart
 from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
@@ -111,13 +111,13 @@ def with_histories(earlier: list[Finding], evidence: ClusterEvidence) -> list[Fi
         split = split.with_fix(Fix(split.remedy, edits=unwritten_strays(histories)))
     by_hand_too = in_containers(evidence) or isinstance(evidence.manager, Embedded)
     findings = [split]
-    apart = {member.name for member in evidence.members if may_serve_apart(member, evidence)}
+    apart = {member.name for member in serving_apart(evidence)}
     for finding in earlier:
         if finding.rule in MISLED:
             continue
         if finding.rule == DISK_FAULT and finding.where in apart:
             findings.insert(0, finding)
-        elif not chooses_history(finding, by_hand_too=by_hand_too):
+        elif not (is_misled(finding) or chooses_history(finding, by_hand_too=by_hand_too)):
             findings.append(finding)
         elif is_about_deleted_files(finding, evidence):
             save = Command("backup save rescued.db --member {}", finding.where)
@@ -129,6 +129,11 @@ def with_histories(earlier: list[Finding], evidence: ClusterEvidence) -> list[Fi
             wait = f"First choose the data to keep: {split.rule}."
             findings.append(finding.because_of(split, wait))
     return findings
+
+
+def is_misled(finding: Finding) -> bool:
+    """Tell whether a finding refers to one that is left out beside separate histories."""
+    return finding.cause is not None and finding.cause[0] in MISLED
 
 
 def is_about_deleted_files(finding: Finding, evidence: ClusterEvidence) -> bool:

@@ -74,7 +74,9 @@ def unread_voters(read: list[MatchedMember]) -> Iterator[MatchedMember]:
     named = iter(other_voters(voters).items())
     for number in range(len(voters), size):
         name, urls = next(named, (f"member {number + 1}", ()))
-        yield MatchedMember(name, Seat.VOTER, Standing.UNSEEN, peer_urls=urls)
+        places = (each.failed.location for each in read if each.failed)
+        if not any(name == place.name or set(urls) & set(place.peer_urls) for place in places):
+            yield MatchedMember(name, Seat.VOTER, Standing.UNSEEN, peer_urls=urls)
 
 
 def other_voters(read: list[FailedMember]) -> dict[str, tuple[str, ...]]:

@@ -1,6 +1,6 @@
 """Options that endanger the cluster, as far as a member's command line shows them."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
@@ -19,6 +19,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import quoted
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.rendering.process_options import command_line_options, running_options
 
 REMOVE = instruct(
@@ -27,6 +28,11 @@ REMOVE = instruct(
 )
 DEFAULT_HEARTBEAT, DEFAULT_ELECTION = 100, 1000  # milliseconds
 SHARED = ("heartbeat-", "election-", "quota-", "auto-compaction-", "max-", "snapshot-count")
+
+EMPTY_RESTART = (
+    "Set `initial-cluster-state` to `existing` for each member, also in the settings of its installer. "
+    "With `new`, members that lose their data would found an empty cluster. This needs no restart."
+)
 
 
 def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
@@ -141,6 +147,34 @@ def would_start_alone(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
+def founding_again(installed: Sequence[InstalledMember]) -> list[InstalledMember]:
+    """Return the members that would found a new cluster without data, if they are a majority.
+
+    etcd refuses that only while the others know the IDs that these options lead to. A rebuild
+    gives all members new ones.
+    """
+    founders = []
+    for member in installed:
+        is_new = member.options.get("initial-cluster-state", "new") == "new"
+        has_peers = "," in member.options.get("initial-cluster", "")
+        if is_new and has_peers and not member.manager.owns_members:
+            founders.append(member)
+    return founders if len(founders) > 1 else []
+
+
+def unprotected_after_rebuild(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Warn if members of a rebuilt cluster would found an empty one after losing their data."""
+    founders = founding_again(evidence.installed) if evidence.rebuilt and not evidence.pods else []
+    if founders:
+        yield Finding.warning(
+            "CLU-016",
+            CLUSTER,
+            "If most members lose their data, they start a new, empty cluster.",
+            "The rebuild gave the members new IDs, so etcd no longer refuses such a start.",
+            EMPTY_RESTART,
+        )
+
+
 def never_compacted(evidence: ClusterEvidence) -> Iterator[Finding]:
     """etcd's own compaction keeps up to twice the time that it is set to. That can be many
     revisions."""
@@ -220,6 +254,7 @@ RULES = (
     no_fsync,
     no_strict_check,
     would_start_alone,
+    unprotected_after_rebuild,
     never_compacted,
     no_pre_vote,
     different_timers,

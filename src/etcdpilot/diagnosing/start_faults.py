@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import (
-    may_serve_apart,
     metrics_of,
     quorum_of,
+    serving_apart,
     standing,
     statuses_of,
 )
@@ -230,7 +230,7 @@ def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> Fail
     entry = member.entry if member else None
     name = member.name if member and entry and entry.name else examination.location.name
     failed = FailedMember(name, examination, entry, is_supported=False, works=works)
-    if examination.is_detached and member is not None and may_serve_apart(member, evidence):
+    if examination.is_detached and member in serving_apart(evidence):
         failed = replace(failed, hides_only_copy=True)
     is_ours = entry is not None or names_listed_peer(failed, evidence)
     is_ours |= failed.is_empty and is_outsider(failed, evidence)  # a founder names only itself
@@ -312,6 +312,8 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
         of_data, logged = replace(of_data or logged, line=logged.line), None
     elif logged and of_data and logged.fault in (StartFault.UNKNOWN, StartFault.MEMBER_LIST):
         of_data, logged = replace(of_data, line=logged.line), None
+    if of_data and of_data.fault is StartFault.REMOVED and is_emptied_voter(member, evidence):
+        of_data = lost_data(member)  # it has started under the ID of its first start
     of_surroundings = explained_fault(logged, member) if logged else unlogged_fault(member)
     if not (of_surroundings or of_data):
         of_surroundings = cluster_id_mismatch(member, evidence)
@@ -555,15 +557,39 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
         return Crash("", StartFault.REMOVED, sentence)
     if data.damage:
         return Crash("", data.damage[0].fault, ", and ".join(x.sentence for x in data.damage))
-    has_run = bool(member.entry.client_urls) if member.entry else member.log.has_served
+    entry = stored_entry(member, evidence)
+    has_run = bool(entry and entry.client_urls) or (member.log.has_served and not member.entry)
     is_out = member.is_supported and member.entry is None
     is_down = member.examination.runs is False or bool(member.log.crash)
     if member.entry and isinstance(evidence.manager, K0s):  # its unit runs while it tries to join
         is_down |= member.examination.listeners == ()
     if member.is_empty and has_run and is_down and not is_out:
-        sentence = f"it has lost its data, and {member.location.data} is empty or missing"
-        return Crash("", StartFault.LOST_DATA, sentence)
+        return lost_data(member)
     return None
+
+
+def lost_data(member: FailedMember) -> Crash:
+    """Return the fault of a member whose data directory has never held a write."""
+    sentence = f"it has lost its data, and {member.location.data} is empty or missing"
+    return Crash("", StartFault.LOST_DATA, sentence)
+
+
+def stored_entry(member: FailedMember, evidence: ClusterEvidence) -> MemberEntry | None:
+    """Return a member's entry by its peer URL: in the member list, or else in the newest data.
+
+    Without a quorum, nobody can log in to get that list. Data without a write says nothing.
+    """
+    if entries_of(evidence):
+        return member.entry
+    read = (each.data.value for each in evidence.starts if isinstance(each.data, Known))
+    newest = max((x for x in read if not x.has_no_write), key=lambda x: x.logged, default=NOT_READ)
+    return next((each for each in newest.stored if each.is_at(member.location.peer_urls)), None)
+
+
+def is_emptied_voter(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether the cluster counts on this member, but its data has never held a write."""
+    entry = stored_entry(member, evidence)
+    return member.has_no_write and entry is not None and bool(entry.client_urls)
 
 
 def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:

@@ -130,12 +130,12 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
 
 
-def rescuing(member: FailedMember) -> Advice:
+def rescuing(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """etcd lists its directories every 30 seconds, and exits if one is gone."""
     seen = member.examination
     resume = Command.shell("{}", seen.resume) if seen.resume else None
     if not seen.open_database:
-        return reattaching(member)
+        return reattaching(member, evidence)
     return Remedy(
         "It may exit as soon as it runs. " + copying_database(member),
         "Then let it go on:"
@@ -146,13 +146,13 @@ def rescuing(member: FailedMember) -> Advice:
     )
 
 
-def rescuing_without_login(member: FailedMember) -> Advice:
+def rescuing_without_login(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """Advise how to save the data that only a process has, which refuses our login or TLS."""
     warning = (
         "Do not restart it. It refuses etcdpilot, so it may be a second cluster with other keys."
     )
     if member.examination.displaced:
-        return Remedy(warning, "Stop its clients.", reattaching(member))
+        return Remedy(warning, "Stop its clients.", reattaching(member, evidence))
     fetched = ", after you have fetched it to this machine:" if member.location.host else ":"
     return Remedy(
         warning,
@@ -203,9 +203,31 @@ def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
         return False
 
 
-def reattaching(member: FailedMember) -> Advice:
+def with_new_files(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """Advise how a member that runs on deleted files gets data on its disk again."""
+    can_spare = quorum_of(evidence).tolerance > 0
+    if evidence.managed and can_spare:
+        return Remedy("Then replace it:", Command("member replace {}", member.name))
+    if evidence.managed:
+        return Remedy("Then restore that backup:", Command("restore before-repair.db"))
+    stop = evidence.manager_of(member.location.name).stop
+    if can_spare:
+        return Remedy(
+            "Then give it the data of the others, one member at a time. Stop it:",
+            Remedy(stop).on(member.name),
+            "Let it rejoin, before you stop the next:",
+            Command("repair"),
+        )
+    return Remedy(
+        instruct("Then stop its clients, save it again, and stop all members.", Act.STOP_ALL),
+        "Rebuild the cluster from that backup:",
+        Command("repair --rebuild --backup before-repair.db"),
+    )
+
+
+def reattaching(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     if not member.examination.displaced:
-        return "Then replace it, or restore that backup."
+        return with_new_files(member, evidence)
     pid, database = member.examination.displaced
     undo = "Then undo what has changed since its start: `data-dir`, a link, or the name of a directory."
     if not member.location.log.container:
@@ -233,7 +255,9 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
         case StartFault.DISK_FAILS if member.examination.is_detached:
-            return Fix("Do not restart it.", saving(member, evidence), reattaching(member))
+            return Fix(
+                "Do not restart it.", saving(member, evidence), reattaching(member, evidence)
+            )
         case StartFault.DISK_FAILS:
             return Fix(
                 f"{there}, read the kernel's log. Copy {location.data} to another disk before you repair the file system.",

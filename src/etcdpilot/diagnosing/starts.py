@@ -190,9 +190,11 @@ def advice_for(
         return data_remedy(member, failed, evidence)
     if member.must_keep_running and not member.examination.unmounted:
         if member.hides_only_copy:
-            return rescuing_without_login(member)
+            return rescuing_without_login(member, evidence)
         if not member.works:
-            return Fix("Do not restart it: only its process has its data.", rescuing(member))
+            return Fix(
+                "Do not restart it: only its process has its data.", rescuing(member, evidence)
+            )
     if isinstance(evidence.manager, K0s) and is_failed_join(member, evidence) and crash.line:
         return after_failed_join(crash, member, evidence, evidence.manager)
     return remedy_for(crash, member, evidence)

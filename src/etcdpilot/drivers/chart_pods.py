@@ -46,6 +46,7 @@ class ChartPods:
     helpers: dict[str, str] = field(default_factory=dict)  # by the pod whose volume they have
     unusable: tuple[str, ...] = ()  # the pods that cannot start with their data
     kills: bool = False  # a stop gives no pod its grace period
+    was_stopped: bool = False  # by this command
     checked: set[str] = field(default_factory=set)  # the helpers that were seen running
 
     @property
@@ -74,6 +75,7 @@ class ChartPods:
         for unusable in self.unusable:
             await self.api.delete(POD, self.kubectl.namespace, unusable, grace_seconds=1)
         await self.mark(str(self.replicas), replicas=0)
+        self.was_stopped = True
         for pod in await self.pods():  # `OrderedReady` would wait for those that crash
             is_unusable = name_of(pod) in self.unusable  # it may be back already
             grace = 1 if self.kills or is_unusable else None

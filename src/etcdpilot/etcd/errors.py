@@ -139,6 +139,11 @@ class NotFound(Rejected):
 class Denied(Rejected):
     """The user lacks a permission, or etcd does not accept the login."""
 
+    @property
+    def lacks_user(self) -> bool:
+        """Tell whether the cluster has users, and the call has named none."""
+        return "user name is empty" in self.text
+
 
 class NoSuchLogin(Denied, NotFound):
     """No user has the CN of the client's certificate as its name."""

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.lost_writes import Loss
 
 
 class ShownCopy(NamedTuple):
@@ -21,7 +22,7 @@ class Consent:
     shown: tuple[ShownCopy, ...] | None = None  # None if an option gave the answer
     accepts_loss: bool = False  # of writes, as by a start without a copy or behind a backup
     is_presumed: bool = False  # nobody was asked, because only `keeps` had writes
-    shown_loss: tuple[str, ...] | None = None  # all that it accepts; None if an option does
+    shown_loss: tuple[Loss, ...] | None = None  # all that it accepts; None if an option does
 
 
 NO_CONSENT = Consent()

@@ -17,6 +17,7 @@ from etcdpilot.model.sentences import clean
 if TYPE_CHECKING:
     from etcdpilot.model.facts import Ailment
     from etcdpilot.model.losses import LossReport
+    from etcdpilot.model.lost_writes import Loss
     from etcdpilot.model.next_step import NextStep
 
 
@@ -131,6 +132,7 @@ class Refused(EtcdpilotError):
 
     exit_code = 3
     recovery: Command | None = None  # that was refused, if a choice or a consent would allow it
+    lost: tuple[Loss, ...] = ()  # what that consent would cover
 
     def __init__(self, what: str, *, code: str, why: str = "", remedy: Advice = "") -> None:
         super().__init__(what, why=why, remedy=remedy)

@@ -19,6 +19,7 @@ from etcdpilot.model.advice import (
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.edits import MemberEdit, Rejoin
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.repair_picture import Cure, Move
 
 if TYPE_CHECKING:
@@ -100,7 +101,7 @@ class Repair:
     consent: Consent = NO_CONSENT  # what this answer allows the command to give up
     is_offered: bool = True  # otherwise only its option gives this answer
     options: tuple[Option, ...] = ()  # together, they give this answer
-    shown_loss: tuple[str, ...] | None = None  # the lines to which a person has said yes
+    shown_loss: tuple[Loss, ...] | None = None  # to which a person has said yes
     move: Move = MENDING_MOVE
     rejoining: tuple[str, ...] = ()  # the members for whose rejoin a removal makes way
     is_rollout: bool = False  # of edits in the cluster file, which `repair` leaves to `apply`

@@ -13,11 +13,11 @@ GROUPS = frozenset(
 TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
     | {"logs", "monitor", "pki status", "recover nospace", "recover password", "status", "top"}
-    | {"repair", "backup diff", "backup list", "backup prune", "recover data"}
+    | {"repair", "undo", "backup diff", "backup list", "backup prune", "recover data"}
 )
 # These read the volumes of pods.
 TAKE_TOOLS = frozenset(
-    {"backup diff", "backup list", "backup prune", "kv undo", "recover data", "repair"}
+    {"backup diff", "backup list", "backup prune", "kv undo", "recover data", "repair", "undo"}
 )
 # These print settings for other programs, or measure the way from this machine.
 TAKE_NO_HOST = frozenset({"check perf", "dashboard", "env", "monitor"})
@@ -83,6 +83,11 @@ class Selection:
     identity: str = ""
     pods: PodsAsked = PodsAsked()
     names_hosts: bool = True  # False if Kubernetes chooses the node of a new member
+
+    @property
+    def takes_user(self) -> bool:
+        """Tell whether the running command has the option --user, and was called without it."""
+        return not self.user and bool({self.verb, self.verb.partition(" ")[0]} & TAKE_ENDPOINTS)
 
     def options_for(self, verb: str, own: tuple[object, ...]) -> list[tuple[str, str]]:
         """What a command with these options of its `own` needs besides them.

@@ -1,23 +1,35 @@
-"""Records the data that a change gives up, until a command that succeeds has shown the way back."""
+"""Records the data that a change replaces: first while it runs, and then for `undo`."""
 
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from datetime import datetime
 
-from etcdpilot.model.reports.kept_copies import kept_name
+from etcdpilot.model.reports.kept_copies import is_kept_name, kept_name
+from etcdpilot.model.reports.undo_events import UNDO
+from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.state.directory import LockedState
-from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
+
+MOST_REMEMBERED = 90  # copies
 
 
 def note_given_up(
-    state: LockedState, copies: Iterable[GivenUpCopy], now: datetime, judged: Collection[str] = ()
+    state: LockedState,
+    copies: Iterable[GivenUpCopy],
+    now: datetime,
+    judged: Collection[str] = (),
+    source: str = "",
 ) -> None:
     """Record these copies before they are set aside.
 
     That replaces what an interrupted command has said of them, and of the other `judged` members.
+    `source` names the data that takes their place.
     """
-    new = {each.member: replace(each, noted_at=each.noted_at or now) for each in copies}
+    new = {}
+    for copy in copies:
+        command = copy.command or (UNDO if is_kept_name(source) else state.command)
+        new[copy.member] = replace(copy, noted_at=copy.noted_at or now, command=command)
     before = state.read(GIVEN_UP)
     others = (x for x in before if x.name or x.member not in (*new, *judged))
     if (after := (*others, *new.values())) != before:
@@ -33,3 +45,11 @@ def note_place(state: LockedState, member: str, path: str, holder: str = "") -> 
     waiting = [x for x in before if x.member in (member, holder) and not x.name]
     if waiting:
         state.write(GIVEN_UP, tuple(replace(x, name=name) if x in waiting else x for x in before))
+
+
+def close_given_up(state: LockedState) -> None:
+    """Keep the record of a change that has ended for `undo`. Its way back is not shown again."""
+    if copies := state.read(GIVEN_UP):
+        named = {copy.name: copy for copy in (*state.read(REPLACED_DATA), *as_events(copies))}
+        state.write(REPLACED_DATA, tuple(named.values())[-MOST_REMEMBERED:])
+        state.write(GIVEN_UP, ())

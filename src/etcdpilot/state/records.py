@@ -180,6 +180,10 @@ KEPT_DATA = Record[tuple[KeptData, ...]](
 GIVEN_UP = Record[tuple[GivenUpCopy, ...]](
     "given-up.json", tuple[GivenUpCopy, ...], (), if_damaged=None
 )
+# From then on, for `undo`. Without it, `undo` knows only what the kept copies show by themselves.
+REPLACED_DATA = Record[tuple[GivenUpCopy, ...]](
+    "replaced-data.json", tuple[GivenUpCopy, ...], (), if_damaged=None
+)
 
 # ---- certificates and passwords ----
 

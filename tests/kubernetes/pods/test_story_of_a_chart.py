@@ -135,7 +135,7 @@ def regret(release: ChartRelease) -> None:
     rebuild = printed(release, "etcdpilot repair --rebuild --pods")
     wrong = run(*rebuild, "--backup", f"etcd-0:/bitnami/etcd/{kept.name}", *WITH_LOSS)
     assert "regret" not in eventually(partial(release.etcdctl, 0, "get", "--prefix", "/ledger/"))
-    run(*printed_way_back(wrong.stdout).restore, *WITH_LOSS)
+    run(*printed_way_back(wrong.stdout).restore, "--yes")
 
 
 def test_etcdctl_works_as_env_prints_it(release: ChartRelease) -> None:

@@ -18,7 +18,7 @@ from etcdpilot.model.etcd.revisions import BUMP
 from lab.generators.salvage.server import EVERY_KEY, Session, running
 from lab.support.extent import long_case, only_long
 from lab.support.local.raw_etcd import RawMember, free_ports, usual_binaries
-from tests.support.way_back import WITH_LOSS, printed_way_back
+from tests.support.way_back import printed_way_back
 
 OLDER_RELEASES = [long_case(each) for each in usual_binaries()[:-1]]
 NEWEST_RELEASE = usual_binaries()[-1:]
@@ -96,7 +96,7 @@ def test_a_wrong_backup_is_undone_with_the_printed_command(etcd, data):
     between = served(etcd, data)
     os.utime(data, (time.time() - 3600,) * 2)
 
-    undone = CliRunner().invoke(main, [*printed_way_back(wrong.output).restore, *WITH_LOSS])
+    undone = CliRunner().invoke(main, [*printed_way_back(wrong.output).restore, "--yes"])
 
     assert undone.exit_code == 0, undone.exception
     after = served(etcd, data)

@@ -29,7 +29,7 @@ from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.containers import ContainerRejoin, rebuild_of
+from etcdpilot.workflows.repair.containers import ContainerRejoin, EngineSupervisor, volumes_of
 from tests.unit.doctor_evidence import NOW
 from tests.unit.start_evidence import LINES, all_down, fatal, one_down, seen
 
@@ -95,7 +95,7 @@ def test_bitnamis_scripts_ignore_the_users_data_directory(words):
 
 @pytest.mark.parametrize("mount", ["/bitnami/etcd", "/bitnami/etcd/data"])
 def test_a_rebuild_keeps_its_files_outside_the_directory_that_bitnamis_script_empties(mount):
-    (data,) = rebuild_of(found(*BITNAMI, mount=mount)).members.values()
+    (data,) = volumes_of(found(*BITNAMI, mount=mount)).values()
     assert not data.aside("old").startswith(data.place.data + "/")
 
 
@@ -114,7 +114,7 @@ def test_the_source_of_a_volume_is_believed_only_if_its_data_stays_there(volume,
     mounts = [{"Target": "/d", "VolumeOptions": {"Subpath": subpath}}]
     members = found("etcd", "--data-dir=/d/x", source=NAMED, volume=volume, Mounts=mounts)
     assert (None if members[0].is_data_guessed else members[0].data) == place
-    assert bool(rebuild_of(members)) == bool(place) and not members[0].engine.unkept
+    assert bool(volumes_of(members)) == bool(place) and not members[0].engine.unkept
 
 
 @pytest.mark.parametrize("words", [("start.sh", "etcd"), ("etcd", "--config-file=/in/image")])
@@ -177,9 +177,9 @@ def test_clients_proxies_and_pods_are_no_members():
 
 
 def test_a_container_that_a_stop_would_remove_or_that_has_no_volume_is_not_rebuilt():
-    assert rebuild_of(found("etcd", "--data-dir=/d"))
-    assert not rebuild_of(found("etcd", "--data-dir=/d", AutoRemove=True))
-    assert not rebuild_of(found("etcd", "--data-dir=/data"))
+    assert volumes_of(found("etcd", "--data-dir=/d"))
+    assert not volumes_of(found("etcd", "--data-dir=/d", AutoRemove=True))
+    assert not volumes_of(found("etcd", "--data-dir=/data"))
 
 
 def test_a_local_endpoint_stands_for_it_only_by_a_published_port():
@@ -340,7 +340,7 @@ def test_data_that_two_containers_share_is_named_and_not_changed():
     (member,) = found("etcd", "--name=m2", "--data-dir=/d")
     member = replace(member, data_on_host=("/volume", "/volume"))
     first, *_ = diagnose(all_down(installed=(member,)))
-    assert "Another container" in first.what and not rebuild_of([member])
+    assert "Another container" in first.what and not volumes_of([member])
 
 
 def test_options_in_place_of_the_program_get_an_entrypoint():
@@ -367,8 +367,9 @@ def test_the_trace_of_a_script_is_quoted_without_its_password(line):
 
 async def test_a_rejoin_ends_when_its_container_keeps_exiting(monkeypatch):
     (member,) = found("etcd", "--data-dir=/d")
-    rebuild = rebuild_of([replace(member, machine=machine_saying(lambda _: "0"))])
-    rejoin = ContainerRejoin(rebuild.members["default"], None, rebuild.supervisor)
+    member = replace(member, machine=machine_saying(lambda _: "0"))
+    supervisor = EngineSupervisor({"default": member})
+    rejoin = ContainerRejoin(volumes_of([member])["default"], None, supervisor)
     added = SimpleNamespace(id=1, name="", is_learner=True)
 
     async def at_once(*_):

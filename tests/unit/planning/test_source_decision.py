@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
+from etcdpilot.model.lost_writes import Loss, LossKind
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
@@ -79,7 +80,11 @@ def test_the_source_and_its_question(candidates, wish, source, topic):
     assert open_topic(decision.loss, NO_CONSENT) is topic
 
 
-GAP, RIVAL = PlannedLoss(writes=("one", "two")), PlannedLoss(others=(OTHER.copy,))
+def missing(first, last, sentence="Writes are lost.", copy="b"):
+    return Loss(LossKind.REVISIONS, "a", copy, ((first, last),), sentence)
+
+
+GAP, RIVAL = PlannedLoss(writes=(missing(5, 9),)), PlannedLoss(others=(OTHER.copy,))
 ACCEPTING = Consent(accepts_loss=True)
 
 
@@ -88,7 +93,10 @@ ACCEPTING = Consent(accepts_loss=True)
     {
         "the option": (GAP, ACCEPTING, None),
         "an answer": (GAP, replace(ACCEPTING, shown_loss=GAP.writes), None),
-        "an answer about less": (GAP, replace(ACCEPTING, shown_loss=("one",)), LOSS),
+        "an answer about less": (GAP, replace(ACCEPTING, shown_loss=(missing(5, 8),)), LOSS),
+        "an answer about more": (GAP, replace(ACCEPTING, shown_loss=(missing(4, 9),)), None),
+        "in other words": (GAP, replace(ACCEPTING, shown_loss=(missing(5, 9, "Else."),)), None),
+        "of another copy": (GAP, replace(ACCEPTING, shown_loss=(missing(5, 9, copy="c"),)), LOSS),
         "a name accepts no gap": (GAP, Consent(("a",)), LOSS),
         "the option chooses no history": (PlannedLoss(is_chosen=False), ACCEPTING, HISTORY),
         "a history as shown": (RIVAL, Consent(("a",), (ShownCopy("c", 15, 0),)), None),

@@ -29,7 +29,7 @@ def stopped_member(folder, name, term, requests):
     """Write the files of a founder, whose requests are only in its WAL."""
     data = folder / name
     for each in ("snap", "wal"):
-        (data / "member" / each).mkdir(parents=True)
+        (data / "member" / each).mkdir(parents=True, exist_ok=True)
     database = data / "member/snap/db"
     buckets = {
         b"cluster": [(b"clusterVersion", b"3.5.0")],

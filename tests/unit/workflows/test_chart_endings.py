@@ -71,7 +71,7 @@ async def test_a_repair_does_not_give_up_on_a_pod_that_is_being_replaced(dry_run
 def test_a_repair_that_has_failed_to_read_a_volume_does_not_advise_itself():
     chart = ChartMembers(CLUSTER, diagnosis_of(failing(CRASHED)), Attempts())
     chart.reports = {"m2": DataReport(unchecked="reading took too long")}
-    chart.rebuild = Mock(members={"m2": Mock(**{"place.host": "m2"})})
+    chart.data = {"m2": Mock(**{"place.host": "m2"})}
     assert REPAIR in chart.faults[0].remedy.commands
     task = chart.task(chart.faults[0])
     assert REPAIR not in task.cause.remedy.commands

@@ -22,7 +22,6 @@ from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported
 
 REJOIN = Move(Cure.REJOIN, ("m2",))
@@ -33,7 +32,7 @@ SERVING = answering_copies(EVIDENCE)[0]
 @pytest.fixture
 def volumes(monkeypatch):
     volumes = Mock(helping=nullcontext, read=AsyncMock(return_value={"m2": DataReport()}))
-    volumes.rebuild.members = dict.fromkeys(("m1", "m2", "m3"), Mock(**{"place.peer_urls": ()}))
+    volumes.members = dict.fromkeys(("m1", "m2", "m3"), Mock(**{"place.peer_urls": ()}))
     platform = chart_pods.ChartMembers
     monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
     monkeypatch.setattr(platform, "lock", nullcontext)
@@ -91,15 +90,6 @@ def test_a_failed_rejoin_keeps_its_exit_code():
     task = ManualTask(findings[0], Remedy("Go back."))
     error = loop.leaving_to_person(task, Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings))
     assert (error.exit_code, error.advice) == (5, "Go back.")
-
-
-async def test_nobody_is_asked_about_a_rebuild_if_the_quorum_returns_during_the_reading(
-    monkeypatch,
-):
-    monkeypatch.setattr(RebuildChange, "read", AsyncMock())
-    run = RepairRun(Mock(), [], None)
-    assert await RebuildChange(run, Mock(), Mock(), AsyncMock(return_value=False)).choose() is None
-    run.user.ask.assert_not_called()
 
 
 @pytest.mark.parametrize(("restarts", "faulty"), [(0, []), (2, ["m4"])])

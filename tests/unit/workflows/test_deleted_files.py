@@ -14,13 +14,21 @@ from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.processes import is_suspended
 from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild import files
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Chooser
 from etcdpilot.workflows.repair.report import RepairReport
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from etcdpilot.workflows.repair.volume_change import volumes_locked
+from tests.unit.workflows.repair.runs import unattended
 
 FILES = {"snap/db": "keys", "wal/1.wal": "older", "wal/2.wal": "newer"}
 
@@ -93,17 +101,21 @@ async def test_the_report_of_a_repair_leads_to_the_copy(holder, tmp_path, inside
 
 async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):
     seen = Mock(open_database=f"/proc/{holder.pid}/fd/3")
-    monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.examine", AsyncMock(return_value=seen))
+    monkeypatch.setattr(files, "examine", AsyncMock(return_value=seen))
     place = MemberLocation("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
-    engine = Mock(stop=AsyncMock(side_effect=lambda _: holder.kill()))
-    rebuild = Rebuild({"a": MemberData(LocalMachine().run, place)}, engine)
-    stop, *_ = await rebuild.steps(
-        AsyncMock(return_value=Mock(peer_urls={"a": ()}, snapshot=tmp_path))
+    site = RebuildSite(
+        {"a": MemberData(LocalMachine().run, place)}, Mock(), CONTAINERS, AsyncMock()
     )
+    site.supervisor.stop = AsyncMock(side_effect=lambda _: holder.kill())
+    choice = Mock(**{"new.peer_urls": {"a": ()}, "survivors.usable": []})
+    monkeypatch.setattr(Chooser, "choose", AsyncMock(return_value=choice))
+    monkeypatch.setattr(files, "stage", AsyncMock(side_effect=EOFError))
+    run = unattended()
 
-    await rebuild.take(stop.action)
+    with volumes_locked(site.members, tmp_path / "state") as state, pytest.raises(EOFError):
+        await rebuild_in_place(site, run, Repair(INTERRUPTED, Remedy()), state)
 
-    ((_, kept),) = rebuild.rescued
+    ((_, kept),) = run.report.kept
     assert Path(kept).parent == tmp_path / "data" and files_in(kept) == FILES
 
 

@@ -2,29 +2,21 @@
 
 from functools import partial
 from io import BytesIO
-from types import SimpleNamespace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
 from etcdpilot.console.repair.report import report_text
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.member_data import BLOCK_STARTS, SWAP, MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, ClusterFailed
-from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.model.steps.volume_steps import VolumeAction
-from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
-from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.report import RepairReport
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 
@@ -40,7 +32,7 @@ def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_p
 
 def test_pods_of_the_same_name_share_a_lock_only_in_one_namespace(tmp_path):
     data = MemberData(AsyncMock(), MemberLocation("a", {}, "/data", LogSource(), host="etcd-0"))
-    lock = partial(volumes_locked, Rebuild({"a": data}, AsyncMock()), tmp_path)
+    lock = partial(volumes_locked, {"a": data}, tmp_path)
     with lock("one"), lock("two"), pytest.raises(Busy), lock("one"):
         pass
 
@@ -87,31 +79,9 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
         await member.send(name, BytesIO(text.encode()))
     assert (safe / "member.repair/db").read_text() == "new"
 
-    rebuild = Rebuild({"a": member}, AsyncMock(), stamp="s")
-    await rebuild.take(VolumeAction.BLOCK)
-    await rebuild.take(VolumeAction.SWAP)
+    await member.run("blocking", BLOCK_STARTS)
+    await member.run("replacing the data in", SWAP)
 
-    assert rebuild.written == {"a": WrittenCluster("c1", 7)}
+    assert (await member.look()).written == WrittenCluster("c1", 7)
     assert (safe / "member.s/snap/db").read_text() == "old"
     assert [each.read_text() for each in data.glob("member_id")] == ["2\n"] * has_id
-
-
-@pytest.mark.parametrize("looks", [[False], [True, False, False]], ids=["reading", "asking"])
-async def test_a_cluster_that_regains_its_quorum_meanwhile_is_not_rebuilt(
-    tmp_path, monkeypatch, looks
-):
-    data = MemberData(LocalMachine().run, MemberLocation("a", {}, str(tmp_path), LogSource()))
-    rebuild, dialog = Rebuild({"a": data}, AsyncMock()), Mock(ask=AsyncMock())
-    run = RepairRun(Mock(dialog=lambda: dialog), [("--rebuild",)], None)
-    change = RebuildChange(
-        run, Repair(INTERRUPTED, Remedy()), rebuild, AsyncMock(side_effect=looks)
-    )
-    source = SimpleNamespace(name="the data", revision=5, path=__file__)
-    monkeypatch.setattr(change, "source_from", AsyncMock(return_value=source))
-    monkeypatch.setattr(change, "peer_urls", Mock(return_value={"a": ()}))
-
-    with volumes_locked(rebuild, tmp_path) as state:
-        await change.carry_out(state)
-
-    assert dialog.ask.called == looks[0]
-    assert not (rebuild.supervisor.stop.called or run.report.changes)

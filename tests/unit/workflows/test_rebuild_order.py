@@ -7,6 +7,7 @@ import asyncio
 import subprocess
 from contextlib import suppress
 from itertools import count
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -15,11 +16,22 @@ from etcdpilot.hosts.disk_room import MEASURE
 from etcdpilot.hosts.member_data import BLOCKER, LOOK, MemberData
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.disk_fillers import PRUNE
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
+from etcdpilot.model.state.restore_record import Programs
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import VolumeAction
-from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
+from etcdpilot.workflows.repair.rebuild import files
+from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Choice, Chooser
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from etcdpilot.workflows.repair.volume_change import volumes_locked
+from tests.unit.workflows.repair.runs import unattended
 
 URLS = {name: (f"http://{name}:2380",) for name in "bac"}  # b has the best data
 CHANGES = 27  # calls of a whole rebuild that count for a kill
@@ -104,19 +116,23 @@ class Site:
         self.calls.append("read b")
         snapshot = self.root / f"snapshot-{len(self.calls)}"
         snapshot.write_text(self.database("b").read_text())
-        return NewCluster(snapshot, self.root / "db", 7, URLS)
+        new = NewCluster(snapshot, self.root / "db", 7, URLS)
+        if self.called("read") == "b":
+            await Disks(self.site().members, "", PRUNE).require_room_for(new)
+        return Choice(Mock(usable=[], v2_keys={}), new, (), (), Programs())
 
-    def rebuild(self, **options):
+    def site(self, rules=CONTAINERS, **options):
         places = (MemberLocation(x, options, str(self.root / x), LogSource()) for x in "abc")
-        return Rebuild({each.name: MemberData(self.run, each) for each in places}, self)
+        members = {each.name: MemberData(self.run, each) for each in places}
+        return RebuildSite(members, self, rules, AsyncMock())
 
-    async def repair(self, while_asking=lambda: None):
-        rebuild = self.rebuild()
-        steps = await rebuild.steps(self.choose)
-        while_asking()
-        for step in steps:
-            await rebuild.take(step.action)
-        return rebuild
+    async def repair(self, while_asking=lambda: None, rules=CONTAINERS):
+        site, run = self.site(rules), unattended()
+        run.user.confirm = lambda plan: while_asking()
+        self.report = run.report
+        with volumes_locked(site.members, self.root / "state") as state:
+            await rebuild_in_place(site, run, Repair(INTERRUPTED, Remedy()), state)
+        return run.report
 
     def fail_after(self, number, error, verb=""):
         numbers = count(1)
@@ -145,24 +161,25 @@ class Site:
 def site(tmp_path, monkeypatch):
     site = Site(tmp_path)
     monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1)
-    monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.write_database", site.write_database)
+    monkeypatch.setattr(files, "write_database", site.write_database)
+    monkeypatch.setattr(Chooser, "choose", lambda _: site.choose())
     return site
 
 
 async def test_each_member_founds_the_new_cluster_and_keeps_its_old_data(site):
-    rebuild = await site.repair()
+    report = await site.repair()
 
     site.assert_serves("new at 7: old")
     assert site.calls[:4] == ["read b", "stop c", "stop a", "stop b"]
     assert len(site.calls) == 1 + CHANGES
     assert {x.name: x.peer_urls for x in site.founders if not x.is_learner} == URLS
     written = WrittenCluster(as_hex(cluster_id(each.id for each in site.founders)), 7)
-    assert rebuild.written == dict.fromkeys("abc", written)
+    assert report.unverified == dict.fromkeys("abc", written)
     for founder in site.founders:
         data = site.root / founder.name
-        assert (data / f"member.{rebuild.stamp}/snap/db").read_text() == "old"
-        files = {each.name: each.read_bytes() for each in data.glob("member/*/*.*")}
-        assert files == raft_files(founder, site.founders)
+        assert [each.read_text() for each in data.glob("member.aside-*/snap/db")] == ["old"]
+        raft = {each.name: each.read_bytes() for each in data.glob("member/*/*.*")}
+        assert raft == raft_files(founder, site.founders)
 
 
 async def test_three_members_take_no_more_round_trips_than_the_steps_need(site):
@@ -180,10 +197,8 @@ async def test_no_member_is_left_alone_with_the_files_of_an_earlier_attempt(site
 
 
 async def test_a_stateful_set_is_scaled_once_in_each_step(site):
-    rebuild = site.rebuild()
-    rebuild.is_one_unit, site.running = True, set()
-    for step in await rebuild.steps(site.choose):
-        await rebuild.take(step.action)
+    site.running = set()
+    await site.repair(rules=CHART)
     assert (site.called("stop"), site.called("start")) == ("ba", "a")
 
 
@@ -239,7 +254,7 @@ async def test_members_with_new_data_are_neither_stopped_nor_swapped_again(site)
 
 async def test_staged_files_alone_are_no_unfinished_rebuild(site):
     await site.kill_repair(6, "writing")
-    assert await site.rebuild().unfinished() == ""
+    assert files.unfinished_stamp(await files.look(site.site().members)) == ""
 
 
 async def test_without_room_no_member_stops(site):
@@ -271,11 +286,11 @@ async def test_a_failure_after_the_block_is_not_taken_back(site):
     with suppress(HostFailed):
         await site.repair()
     assert not site.running
-    steps = await site.rebuild().steps(site.choose)
-    assert (steps[0].action, steps[0].members) == (VolumeAction.BLOCK, ("a", "b", "c"))
+    first = (await site.repair()).plans[0].steps[0].step
+    assert (first.action, first.members) == (VolumeAction.BLOCK, ("a", "b", "c"))
 
 
 def test_members_that_only_the_options_name_are_found(site):
     founders = {"initial-cluster": "e=http://e?x=y,a=http://a, d=http://d"}
-    assert site.rebuild(**founders).other_founders() == ("d", "e")
-    assert site.rebuild().other_founders() == ()
+    assert site.site(**founders).other_founders() == ("d", "e")
+    assert site.site().other_founders() == ()

@@ -1,5 +1,6 @@
 """A rebuild asks which history to keep only if more than one has a write."""
 
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
 
@@ -14,8 +15,9 @@ from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.workflows.repair.foreign_next_step import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
+from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Chooser
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
 
@@ -64,9 +66,8 @@ def rebuild_beside(requests, folder, repair, *options):
         raise Refused(question.topic.value, code=question.code)
 
     run = RepairRun(Mock(ask=refuse), list(options), None)
-    change = RebuildChange(run, repair, Rebuild(members, AsyncMock()), AsyncMock())
-    change.work = folder / "work"
-    return change
+    site = RebuildSite(members, AsyncMock(), CONTAINERS, AsyncMock())
+    return Chooser(site, run, repair, folder / "work", AsyncExitStack(), LeftOutWatch(site))
 
 
 # The diagnosis has shown the second history, or only the files of the stopped members do.
@@ -76,7 +77,7 @@ EARLY, LATE = presumed_choice(), Repair(INTERRUPTED, Remedy())
 @pytest.mark.parametrize("repair", [EARLY, LATE], ids=["early", "late"])
 async def test_a_history_without_writes_needs_no_question(tmp_path, repair):
     cluster = await rebuild_beside([], tmp_path, repair, REBUILD).choose()
-    assert b"precious" in cluster.snapshot.read_bytes()
+    assert b"precious" in cluster.new.snapshot.read_bytes()
 
 
 @pytest.mark.parametrize(

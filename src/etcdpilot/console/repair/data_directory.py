@@ -20,7 +20,7 @@ from etcdpilot.observing.installed.own_machine import find_own_containers, find_
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign_members import OWN_FILE, is_ours
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild_change import AGAIN
+from etcdpilot.workflows.repair.rebuild.new_cluster import AGAIN
 from etcdpilot.workflows.repair.stopped_data import StoppedByUser, repair_stopped
 
 

@@ -102,7 +102,7 @@ class RepairScreen:
             self.print_once(*cause_lines(loss.causes))
             copies = {(x.name, x.revision, x.name == loss.used) for x in loss.shown_copies}
             if self.are_news(copies):
-                self.print_table(copies_text(loss), copies)
+                self.print_table(copies_text(loss, is_brief=not self.shows_details), copies)
         consequences = consequence_texts(loss)
         if not loss.used and not self.said.issuperset(consequences):
             self.said.difference_update(consequences)  # a choice needs the cost of every answer

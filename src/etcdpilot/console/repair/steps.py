@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from etcdpilot.console import plans
 from etcdpilot.console.dialog import Terminal
@@ -84,6 +84,7 @@ class PlanPrinter(Terminal):
     """Shows the plans and steps of a repair. With `-o json`, plans go to stderr as text."""
 
     screen: RepairScreen = field(default_factory=RepairScreen)
+    sets_plan_apart: ClassVar[bool] = True  # by an empty line
 
     def __post_init__(self) -> None:
         self.progress = self.counter = StepCounter(self.screen)
@@ -98,11 +99,16 @@ class PlanPrinter(Terminal):
             return
         screen.print_warnings(plans.warning_lines(plan))
         steps = replace(plan, warnings=(), loss=None)
-        screen.begin_paragraph()
-        screen.print(plans.plan_text(steps, details=self.details))
+        if self.sets_plan_apart:
+            screen.begin_paragraph()
+        screen.print(self.text_of_steps(steps))
         if plan.loss is not None and not plan.changes_nothing:
             screen.print_loss(plan.loss)  # last, so that it stands directly above the question
         screen.close_gap()
+
+    def text_of_steps(self, plan: Plan) -> str:
+        """Word the steps of a plan."""
+        return plans.plan_text(plan, details=self.details)
 
     def show_event(self, event: Event) -> None:
         """Count or print a step, and let the heartbeat name what is under way."""

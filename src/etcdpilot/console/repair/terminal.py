@@ -16,7 +16,7 @@ from etcdpilot.console.advice import select, selection
 from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.diagnosis import finding_text
-from etcdpilot.console.dialog import confirm_steps, prompting
+from etcdpilot.console.dialog import confirm, confirm_steps, prompting, steps_of
 from etcdpilot.console.documents import dump
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.repair import report as reports
@@ -30,6 +30,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.change.interface import Dialog
@@ -171,11 +172,16 @@ class RepairTerminal:
         again = Command(words=tuple(words), selects=False)
         raise unanswered(question, given, again.plus("--yes") if self.call.yes else again)
 
+    def confirm(self, plan: Plan) -> None:
+        """Ask whether to carry out a plan that changes only files, unless --yes was passed."""
+        if not self.call.yes:
+            confirm(f"Carry out {steps_of(plan)}?")
+
     def dialog(self) -> Dialog:
         """Return the dialog that shows and confirms the plans of one change."""
         self.sum_up_steps()
-        confirm = confirm_steps(yes=self.call.yes)
-        self.printer = PlanPrinter(confirm, format_for(self.call), screen=self.screen)
+        question = confirm_steps(yes=self.call.yes)
+        self.printer = PlanPrinter(question, format_for(self.call), screen=self.screen)
         return self.printer
 
     def sum_up_steps(self) -> None:

@@ -8,6 +8,7 @@ from etcdpilot.console.copy_table import USED, CopyRow, CopyTable
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import card, label, notice, paragraphs, table, whole
 from etcdpilot.model.losses import ListedCopy, LossReport
+from etcdpilot.model.reports.way_back import advice_for
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -61,5 +62,5 @@ def listed_cells(copy: ListedCopy, loss: LossReport) -> list[Content]:
 
 
 def way_back_view(way: WayBack, cluster: WatchedCluster) -> Html:
-    """Show where given-up writes are kept, and the commands that bring them back."""
-    return card("The way back", paragraphs(way.remedy, cluster))
+    """Show the command that undoes a change."""
+    return card("The way back", paragraphs(advice_for([way]), cluster))

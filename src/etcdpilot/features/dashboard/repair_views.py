@@ -71,7 +71,7 @@ def outcome_view(
         details += [tag("p", f"{name} must show {x}.") for name, x in report.unverified.items()]
     elif not report.changes:
         kind, sentence = "good", "Nothing needs a repair."
-    elif losses or report.ways_back:
+    elif losses or report.has_given_up_writes:
         kind, sentence = "warn", "Repaired, with the loss that you accepted."
     elif any(compared.has_uncounted_loss for compared in log.of_type(CopyTable)):
         kind, sentence = "warn", "Repaired, but writes may be lost."

@@ -142,6 +142,9 @@ class PageRepair(RepairTerminal):
             self.show_loss(loss_of_choice(question.loss, answer.consent.keeps))
         return answer
 
+    def confirm(self, plan: Plan) -> None:
+        self.answer_to(plan)
+
     def dialog(self) -> PageDialog:
         return PageDialog(self)
 

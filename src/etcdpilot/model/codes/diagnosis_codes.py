@@ -129,7 +129,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "CLU-016": Explanation(
         "A member would start a cluster of its own",
         "The member was started with `initial-cluster-state: new` and with itself as the only initial member. kubeadm "
-        "leaves these settings on the first machine.",
+        "leaves these settings on the first machine. After a rebuild in place, `new` is a danger with any `initial-cluster`.",
         "If its data directory is lost, it starts a new, empty cluster, and clients write to two clusters without noticing.",
         "Set `initial-cluster-state: existing`. etcd reads it only when it starts without data.",
     ),

@@ -339,4 +339,16 @@ REFUSALS: dict[str, Explanation] = {
         "The measurement could slow them down.",
         "Measure at a quiet time, or pass the option in the message.",
     ),
+    "REF-054": Explanation(
+        "`undo` has no data to go back to",
+        "The event was a rejoin or a correction, which replaced no data of the cluster, or its kept copies are gone.",
+        "Nothing was changed.",
+        "`etcdpilot undo --list` shows all events. `etcdpilot backup list` also shows the backups.",
+    ),
+    "REF-055": Explanation(
+        "`repair` cannot do what an option asks for",
+        "An option such as `--backup` or `--new-host` asks for a repair that is not possible here.",
+        "To go on without it would look like a success.",
+        "Follow the advice of the refusal, or leave the option out.",
+    ),
 }

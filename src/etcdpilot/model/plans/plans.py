@@ -11,6 +11,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.facts import Ailment
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import Files
 from etcdpilot.model.state.membership import Membership
@@ -83,6 +84,7 @@ class Refusal:
     members: tuple[str, ...] = ()
     facts: dict[str, Any] = field(default_factory=dict, compare=False)
     recovery: Command | None = field(default=None, compare=False)  # see `Refused`
+    lost: tuple[Loss, ...] = field(default=(), compare=False)  # likewise
     ailment: Ailment | None = field(default=None, compare=False)  # if that is the reason
     discards: str = field(default="", compare=False)  # the member that must leave or be replaced
 
@@ -97,7 +99,7 @@ class Refusal:
         number = f" [{self.invariant}]" if self.invariant else ""
         error = Refused(self.what + number, code=self.code, why=self.why, remedy=self.remedy)
         error.promise, error.ailment = self.invariant, self.ailment
-        error.recovery = self.recovery
+        error.recovery, error.lost = self.recovery, self.lost
         return error.with_facts(**self.facts)
 
 

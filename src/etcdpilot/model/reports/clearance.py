@@ -1,8 +1,11 @@
 """Decides whether a consent covers a loss. The gate, recoveries and rebuilds all ask here."""
 
+from collections.abc import Iterable
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import NO_CONSENT, Consent
+from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.reports.copies import DataCopy, consent_covers
 from etcdpilot.model.steps.step_facts import DataEffect
@@ -14,7 +17,12 @@ class PlannedLoss:
 
     is_chosen: bool = True  # False: the histories are separate, and nobody has named one
     others: tuple[DataCopy, ...] = ()  # of the histories that are not kept
-    writes: tuple[str, ...] = ()  # of the one that is kept, a sentence for each gap
+    writes: tuple[Loss, ...] = ()  # of the one that is kept
+
+    @property
+    def sentences(self) -> tuple[str, ...]:
+        """Word the lost writes, for people and for the record of a restore."""
+        return tuple(map(str, self.writes))
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +49,12 @@ def open_topic(loss: PlannedLoss, consent: Consent) -> Topic | None:
     """
     if not (loss.is_chosen and consent_covers(consent, loss.others)):
         return Topic.HISTORY
-    is_shown = consent.shown_loss is None or set(loss.writes) <= set(consent.shown_loss)
-    if loss.writes and not (consent.accepts_loss and is_shown):
-        return Topic.DATA_LOSS
-    return None
+    return None if accepts(consent, loss.writes) else Topic.DATA_LOSS
+
+
+def accepts(consent: Consent, writes: Iterable[Loss]) -> bool:
+    """Tell whether each of these losses lies within one that was accepted."""
+    if not consent.accepts_loss:
+        return not any(writes)
+    shown = consent.shown_loss
+    return shown is None or all(any(map(each.is_within, shown)) for each in writes)

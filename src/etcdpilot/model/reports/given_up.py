@@ -1,10 +1,12 @@
-"""Decides which copies have writes that a change gives up, and which of them share a history."""
+"""Groups the data that a change replaces by its histories, so that each gets one way back."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.reports.copies import DataCopy, compare, may_have_forked, may_set_aside
-from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.raft_logs import RaftLog, Relation
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import GivenUpCopy
 
 
@@ -27,6 +29,21 @@ def given_up_beside(
     own = as_sides([x for x in copies if x not in staying and has_own_writes(x)])
     names = set(map(owner_of, leaving))
     return [each for each in own if each.member in names]
+
+
+def sides_of_survivors(
+    survivors: Sequence[Survivor], left_out: Mapping[str, LogEnd] | None = None, old_id: str = ""
+) -> list[GivenUpCopy]:
+    """Group the data that a recovery or rebuild has read. Empty data leads nowhere.
+
+    Of the members that are `left_out`, only the logs were read.
+    """
+    written = (each for each in survivors if not each.copy.has_no_write)
+    copies = [replace(x.copy, name=x.name, is_damaged=not x.is_exact) for x in written]
+    for name, log in (left_out or {}).items():
+        if log.index:
+            copies.append(DataCopy(name, old_id, log=RaftLog(log.term, log.index)))
+    return as_sides(copies, is_of_kubernetes=any(x.source.programs.kubernetes for x in survivors))
 
 
 def as_sides(copies: Sequence[DataCopy], *, is_of_kubernetes: bool = False) -> list[GivenUpCopy]:

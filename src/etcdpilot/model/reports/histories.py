@@ -45,7 +45,8 @@ def lists_leader_of(copy: DataCopy, other: DataCopy) -> bool:
 
 def histories_of(copies: Sequence[DataCopy]) -> list[History]:
     """Group the copies. Those that most others agree with come first, so a member that only lacks
-    writes joins them, and makes no history of its own. One that loses nothing comes before all.
+    writes joins them, and makes no history of its own. One that loses nothing comes before all,
+    and one without any write last.
 
     Nothing disagrees with a damaged or unread copy. So it comes last, or it would unite all others.
     """
@@ -67,6 +68,7 @@ def histories_of(copies: Sequence[DataCopy]) -> list[History]:
             group.append(copy)
     histories = [tuple(each) for each in groups]
     histories.sort(key=is_older_state)
+    histories.sort(key=lambda history: all(copy.has_no_write for copy in history))
     return sorted(histories, key=lambda each: not has_all_writes(each, histories))
 
 

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.wal.summary import EntryMark
 
 CLAIM_PREFIX = "pvc/"
+SET_ASIDE = "set aside by etcdpilot"
 SETTING_ASIDE = ("apply", "member", "recover", "repair", "restore", "up", "upkeep")  # commands
 # The member may have a host, also an IPv6 address. Then a path, or a claim.
 NAME = re.compile(r"([^/]+):(/(?!/).*|pvc/.+|[a-z][a-z0-9.-]*-data-\d+)")
@@ -23,6 +24,25 @@ NAME = re.compile(r"([^/]+):(/(?!/).*|pvc/.+|[a-z][a-z0-9.-]*-data-\d+)")
 def kept_name(member: str, path: str) -> str:
     """Return the name that commands take for a kept copy. A file of the controller has its path."""
     return f"{member}:{path}" if member else path
+
+
+def short_name(name: str) -> str:
+    """Return six digits that stand for a kept copy, on every machine and after it has moved."""
+    import hashlib
+
+    member, path = split_name(name) or ("", name)
+    own = f"{member.partition('@')[0]}:{posixpath.basename(path)}"
+    return hashlib.sha256(own.encode(errors="replace")).hexdigest()[:6]
+
+
+def is_kept_name(name: str) -> bool:
+    """Tell whether this names renamed data of a member, also by its path on this machine."""
+    return split_name(name) is not None or ".aside-" in posixpath.basename(name)
+
+
+def label_of(name: str) -> str:
+    """Return what a sentence calls a copy. The path of a kept one would fill a line."""
+    return f"the kept copy {short_name(name)}" if split_name(name) else name
 
 
 def split_name(name: str) -> tuple[str, str] | None:
@@ -57,10 +77,19 @@ class KeptCopy:
         return kept_name(self.member, self.path)
 
     @property
+    def command(self) -> str:
+        """Name the command that has set it aside, or return "" if no journal says that."""
+        return self.reason if self.reason.partition(" ")[0] in SETTING_ASIDE else ""
+
+    @property
+    def is_set_aside(self) -> bool:
+        """Tell whether etcdpilot has renamed this data of a member, and no person or `destroy`."""
+        return bool(self.member and self.time and (self.command or self.reason == SET_ASIDE))
+
+    @property
     def note(self) -> str:
         """Describe it for a question, in which the bare name of a command would read as advice."""
-        is_command = self.reason.partition(" ")[0] in SETTING_ASIDE
-        return self.problem or (f"set aside by {self.reason}" if is_command else self.reason)
+        return self.problem or (f"set aside by {self.command}" if self.command else self.reason)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +98,10 @@ class KeptCopies:
 
     copies: tuple[KeptCopy, ...] = ()
     unexamined: Mapping[str, str] = field(default_factory=dict)  # the reason, by member
+    cluster_id: str = ""  # that the members have now, if they were asked
 
     def plus(self, copies: Iterable[KeptCopy], unexamined: Mapping[str, str]) -> KeptCopies:
         both = sorted((*self.copies, *copies), key=lambda each: each.name)
         both.sort(key=lambda each: -each.time.timestamp() if each.time else 0)
-        return KeptCopies(tuple(both), dict(sorted({**self.unexamined, **unexamined}.items())))
+        places = dict(sorted({**self.unexamined, **unexamined}.items()))
+        return KeptCopies(tuple(both), places, self.cluster_id)

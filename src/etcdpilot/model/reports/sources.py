@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.reports.copies import DataCopy, compare
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor, loses_least, only_seems_ahead
@@ -44,27 +45,30 @@ def rivals_of(
 
 def stored_losses(
     chosen: Survivor, members: Sequence[Survivor], stored: Sequence[DataCopy]
-) -> Iterator[str]:
-    """Say what is lost besides the logs. `stored`: of its lineage, the highest revision first."""
+) -> Iterator[Loss]:
+    """Yield what is lost besides the logs. `stored`: of its lineage, the highest revision first."""
     revision = chosen.source.revision
-    lacking = (each for each in stored if compare(chosen.copy, each) is Relation.DIFFERS)
-    if other := next(lacking, None):
-        yield (
+    further = (each for each in stored if compare(chosen.copy, each) is Relation.DIFFERS)
+    if other := next(further, None):
+        sentence = (
             f"The data of {chosen.name} ends at revision {revision}, and lacks writes of "
             f"{other.name}, up to revision {other.revision}."
         )
+        yield lacking(chosen.name, revision, other.name, other.revision, sentence)
     if chosen.copy.kind.has_log:
         return
     best = best_source(members, ())
     if best is None or best.copy.has_no_write:
-        yield f"Writes after revision {revision} of {chosen.name} are lost."
+        sentence = f"Writes after revision {revision} of {chosen.name} are lost."
+        yield lacking(chosen.name, revision, "", None, sentence)
     elif best.writes and compare(chosen.copy, best.copy) is Relation.UNKNOWN:
         yield hidden_by_compaction(chosen, best)
 
 
-def hidden_by_compaction(chosen: Survivor, other: Survivor) -> str:
-    """Say that the chosen copy may lack the writes of one with a lower revision."""
-    return (
+def hidden_by_compaction(chosen: Survivor, other: Survivor) -> Loss:
+    """Return that the chosen copy may lack the writes of one with a lower revision."""
+    sentence = (
         f"A compaction hides whether {chosen.name} has the writes of {other.name}, up to revision "
         f"{other.source.revision}. They are missing if the members once had separate histories."
     )
+    return Loss(LossKind.UNPROVEN, chosen.name, other.name, ((0, other.source.revision),), sentence)

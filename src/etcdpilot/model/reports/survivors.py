@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.lost_writes import OPEN_END, Loss, LossKind
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.old_logs import LogEnd
@@ -47,49 +48,57 @@ class Survivor:
 
 def losses(
     chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str] = ()
-) -> Iterator[str]:
-    """Yield a sentence for each loss that a recovery from `chosen` would cause.
-
-    If no key at all is left, that is said first.
-    """
-    gaps = list(gaps_in(chosen, logs, voters))
+) -> Iterator[Loss]:
+    """Yield each loss that a recovery from `chosen` would cause. That of all keys comes first."""
+    gaps = [*gaps_in(chosen), *beyond_its_end(chosen, logs, voters)]
     if gaps and chosen.certain == chosen.doubtful == 0:
-        yield (
+        sentence = (
             f"No key is left in the data of {chosen.name}, so the cluster would be empty. "
             "A repair can take a backup instead: --backup FILE."
         )
+        yield Loss(LossKind.ALL_KEYS, chosen.name, sentence=sentence)
     yield from gaps
 
 
-def gaps_in(chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str]) -> Iterator[str]:
-    """Yield a sentence for each gap in `chosen`, and for each member's log that may go further."""
+def gaps_in(chosen: Survivor) -> Iterator[Loss]:
+    """Yield what damage has taken from the data itself."""
+    name = chosen.name
     if chosen.lost:
         ranges = [range_text(first, last) for first, last in chosen.lost[:MOST_RANGES]]
         more = ", and more" if chosen.lost[MOST_RANGES:] else ""
-        yield f"The data of {chosen.name} lacks writes of these revisions: {', '.join(ranges)}{more}."
+        sentence = f"The data of {name} lacks writes of these revisions: {', '.join(ranges)}{more}."
+        yield Loss(LossKind.REVISIONS, name, "", chosen.lost, sentence)
     if not chosen.is_exact:
-        yield (
-            f"The data of {chosen.name} has gaps: keys may be missing, and {plural(chosen.doubtful, 'key')} in it may be "
+        sentence = (
+            f"The data of {name} has gaps: keys may be missing, and {plural(chosen.doubtful, 'key')} in it may be "
             "outdated, or may have been deleted."
         )
+        yield Loss(LossKind.GAPS, name, "", ((0, chosen.doubtful),), sentence)
+
+
+def beyond_its_end(
+    chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str]
+) -> Iterator[Loss]:
+    """Yield a loss for each member whose log goes further than `chosen`, or may do so."""
+    ends = f"The data of {chosen.name} ends at raft index {chosen.index}"
     for name, log in logs.items():
         if log.goes_beyond(chosen) and log.index <= chosen.index:
-            yield (
+            kind, indexes = LossKind.LATER_TERM, (0, log.index)
+            sentence = (
                 f"The WAL of {name} has entries of a later term than the data of {chosen.name}: it went on from an "
                 "older state, and any writes since then are missing."
             )
         elif log.goes_beyond(chosen):
+            kind, indexes = LossKind.LOG_ENTRIES, (chosen.index + 1, log.index)
             count = log.index - chosen.index
             lost = f"{count} entries" if count > 1 else "its last entries"
-            yield (
-                f"The data of {chosen.name} ends at raft index {chosen.index}, but the WAL of {name} goes up to index "
-                f"{log.index}: the writes in {lost} are missing."
-            )
+            sentence = f"{ends}, but the WAL of {name} goes up to index {log.index}: the writes in {lost} are missing."
         elif not log.is_certain and not has_majority(logs, voters):
-            yield (
-                f"The data of {chosen.name} ends at raft index {chosen.index}, and the WAL of {name} cannot be read to "
-                "its end: later writes may be missing."
-            )
+            kind, indexes = LossKind.UNREAD_LOG, (chosen.index + 1, OPEN_END)
+            sentence = f"{ends}, and the WAL of {name} cannot be read to its end: later writes may be missing."
+        else:
+            continue
+        yield Loss(kind, chosen.name, name, (indexes,), sentence)
 
 
 def range_text(first: int, last: int) -> str:

@@ -1,11 +1,13 @@
-"""Describes data whose writes a command has given up, and the commands that bring them back."""
+"""Describes data that a command has replaced, and the commands that lead back to it."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.state.restore_record import GivenUpCopy
 
 
@@ -17,6 +19,7 @@ class WayBack:
     restore: Command
     before: Remedy | None = None  # what the user must do before `restore`
     endpoints: str = ""  # if the user has selected no cluster
+    undo: Command | None = None  # does the same; only `destroy` has none
 
     @property
     def missing_keys(self) -> Command | None:
@@ -48,6 +51,19 @@ class WayBack:
         )
 
 
+def advice_for(ways: Sequence[WayBack]) -> Remedy:
+    """Word the ways back of one change, with one line for each history that it has replaced."""
+    lines: list[Advice] = []
+    for way in ways:
+        if way.undo is None:
+            lines.append(way.remedy)
+        elif len(ways) == 1:
+            lines.append("To undo this: " + way.undo)
+        else:
+            lines.append(f"To go back to the data of {way.copy.member}: " + way.undo)
+    return Remedy(*lines)
+
+
 def best_of_each_side(copies: Iterable[GivenUpCopy]) -> list[GivenUpCopy]:
     """Choose among the copies that are set aside."""
     best: list[GivenUpCopy] = []
@@ -57,10 +73,21 @@ def best_of_each_side(copies: Iterable[GivenUpCopy]) -> list[GivenUpCopy]:
     return best
 
 
+def as_events(copies: Sequence[GivenUpCopy]) -> list[GivenUpCopy]:
+    """Give each copy that is set aside the short name of the best one of its history."""
+    heads, named = best_of_each_side(copies), []
+    for copy in (each for each in copies if each.name):
+        head = copy if copy in heads else next(filter(copy.shares_side, heads))
+        named.append(replace(copy, event=short_name(head.name)))
+    return named
+
+
 def by_restore(copy: GivenUpCopy, lost: Sequence[str] = ()) -> WayBack:
     """Go back with a cluster file. `lost`: its members whose machines are still gone."""
-    return WayBack(copy, Command("restore {}", copy.name).option("--lost", *lost))
+    restore = Command("restore {}", copy.name).option("--lost", *lost)
+    return WayBack(copy, restore, undo=Command("undo {}", short_name(copy.name)))
 
 
 def by_repair(copy: GivenUpCopy) -> WayBack:
-    return WayBack(copy, Command("repair --rebuild --backup {}", copy.name))
+    """Go back without a cluster file."""
+    return replace(by_restore(copy), restore=Command("repair --rebuild --backup {}", copy.name))

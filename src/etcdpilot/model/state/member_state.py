@@ -191,6 +191,16 @@ class Signs:
             return self.is_voter and not self.reads
         return self.has_leader is False and not self.reads
 
+    @property
+    def may_serve_apart(self) -> bool:
+        """Tell whether it refuses our login or TLS, but may acknowledge the writes of others.
+
+        It tells nothing about its data, and may be one side of a split.
+        """
+        refuses_login = self.refuses_login and self.reads
+        refuses_tls = self.refuses_tls and not self.lacks_leader
+        return self.answer is None and (refuses_login or refuses_tls)
+
 
 @dataclass(frozen=True, slots=True)
 class Viewpoint:

@@ -209,7 +209,7 @@ class Former:
 
 @dataclass(frozen=True, slots=True)
 class GivenUpCopy:
-    """Describes the data of a member, with writes that the restored cluster will lack."""
+    """Describes the data of a member that a restore, a rebuild or a choice of history replaces."""
 
     member: str
     cluster_id: str = ""
@@ -218,6 +218,13 @@ class GivenUpCopy:
     is_of_kubernetes: bool = False
     name: str = ""  # of the kept copy; empty until it is set aside
     noted_at: datetime | None = None
+    command: str = ""  # that has replaced it; earlier releases did not record that
+    event: str = ""  # its short name, once the change has ended
+
+    @property
+    def revision(self) -> int:
+        """Return the revision that the data is known to have, or 0."""
+        return self.rank[-1] if len(self.rank) > 1 else 0
 
     def shares_side(self, other: GivenUpCopy) -> bool:
         """Tell whether both are the same kept copy, or copies of members that share one history."""

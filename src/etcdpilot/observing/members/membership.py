@@ -47,23 +47,15 @@ def membership(
     if not trusted:
         working = [name for name in standings if standings[name] is Standing.WORKING]
         standings |= dict.fromkeys(working, Standing.UNSEEN)
+    serving = [name for name, status in observed.answers.items() if not status.is_learner]
+    serving += (member.name for member in inquiry.members if member.signs.may_serve_apart)
     return replace(
         Membership.from_states(states),
         standings=tuple(standings.items()),
         is_proven=trusted and inquiry.proves_quorum,
         is_listed=inquiry.is_listed,
-        may_serve=possibly_serving(observed, inquiry),
+        may_serve=frozenset(map(plain_name, (*serving, *observed.denying))),
     )
-
-
-def possibly_serving(observed: EtcdObservation, inquiry: Inquiry) -> frozenset[str]:
-    """Name the members that may acknowledge writes, also as another side of a split."""
-    names = {name for name, status in observed.answers.items() if not status.is_learner}
-    names.update(observed.denying)
-    for member in inquiry.members:
-        if member.signs.refuses_tls and not member.signs.lacks_leader:
-            names.add(member.name)
-    return frozenset(map(plain_name, names))
 
 
 def first_inquiry(

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from etcdpilot.hosts.kept_folders import DiskEntry, DiskFolder, DiskSurvey
+from etcdpilot.model.reports.kept_copies import SET_ASIDE
 from etcdpilot.model.reports.starts import MemberLocation
 
 STAMP = re.compile(r"(\d{8}T\d{6})(\.\d{1,6})?Z")
@@ -15,7 +16,7 @@ OLD_WORDS = "old|bak|back(up)?|orig(inal)?|saved?|copy|broken|corrupt(ed)?"
 OLD_NAME = re.compile(rf"[._-](.*((?<![a-z])({OLD_WORDS})(?![a-z])|\d{{6}}).*)|~", re.I)
 WORKING_FILE = re.compile(r"db\.tmp.*|tmp\d+|.*\.(wal|tmp|snap|snap\.db|part|wal\.broken)")
 PAGE = 4096  # a snapshot has 32 bytes more: it is somebody's backup, and no kept copy
-SET_ASIDE, BY_HAND = "set aside by etcdpilot", "renamed or copied by hand"
+BY_HAND = "renamed or copied by hand"
 BY_DESTROY = "renamed by destroy, or by hand"  # NAME-TIME is also a suffix that a person may choose
 OF_EARLIER_CLUSTER = "of an earlier cluster, not of this one"
 REASONS = (

@@ -79,6 +79,8 @@ def last_revision(
 
     It is not exact if a transaction or a deletion depends on keys that were not read.
     """
+    if database.bucket(KEYS) is None and has_only_founding_entries(logs, read):
+        return RevisionInFiles(1, True, 0)  # etcd has exited during its first start
     revisions, applied = read_revisions(database), read_progress(database).consistent_index
     entries = entries_after(applied, logs, read)
     if not entries or entries[-1].number != applied + len(entries):
@@ -93,6 +95,13 @@ def last_revision(
         return result
     last = next(entry for entry in reversed(entries) if entry.data)
     return result._replace(last_request=(last.number, EntryMark(last.term, crc32c(last.data))))
+
+
+def has_only_founding_entries(logs: Sequence[ListedFile], read: ReadPiece) -> bool:
+    """Tell whether there is at most the WAL of a member that has never had a leader."""
+    if len(logs) > 1 or any(map(index_of, logs)):
+        return False
+    return all(entry.term <= 1 for entry in entries_after(0, logs, read))
 
 
 def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys) -> RevisionInFiles:

@@ -166,7 +166,8 @@ def clearance_refusal(
         remedy = Remedy(remedy, "To give it up:", clearance.again.plus("--accept-data-loss"))
     if topic is not None:
         what = "This would lose writes that may have been acknowledged."
-        return Refusal(what, "\n".join(loss.writes), remedy, "REF-043", recovery=clearance.again)
+        why, again = "\n".join(loss.sentences), clearance.again
+        return Refusal(what, why, remedy, "REF-043", recovery=again, lost=loss.writes)
     settled = {copy.name for copy in copies if copy.is_settled}
     returned_later = uncovered(affected, clearance) - settled
     if returned_later:

@@ -13,6 +13,7 @@ from typing import Literal
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
@@ -143,8 +144,9 @@ def plan_of(
 ) -> Plan:
     """Make a plan of these steps, and run all general safety checks on it, such as for quorum.
 
-    This is the only way to make a `Plan`. `without` names the checks to leave out. The planner's
-    own `refusals` come first. They and the `warnings` are read only if the premises hold.
+    This is the only way to make a `Plan` for a cluster. `without` names the checks to leave out.
+    The planner's own `refusals` come first. They and the `warnings` are read only if the premises
+    hold.
     """
     name = inputs.wanted.name
     start = inputs.observed.membership
@@ -184,6 +186,15 @@ def plan_of(
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     plan = Plan(name, start, planned, with_workable_advice(all_refusals), warnings)
     return with_safe_advice(plan, inputs)
+
+
+def plan_on_files(steps: Sequence[Step]) -> Plan:
+    """Make a plan of steps that change only files, for members that nobody has observed.
+
+    No general check applies to it. What it gives up is still for the gate to judge.
+    """
+    assert all(Trait.NEEDS_NO_MEMBERS in step.traits for step in steps)
+    return Plan("etcd", Membership(), tuple(planned_steps(steps, Membership())))
 
 
 def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:

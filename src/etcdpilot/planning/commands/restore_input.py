@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.consumers import Program
+from etcdpilot.model.state.restore_record import Programs, Restore
+from etcdpilot.planning.checks import nodes
+from etcdpilot.planning.checks.new_data import NewData, NewMember, check_new_data
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,6 +30,24 @@ class RestoreInput(PlanningInput):
         """Return the reason that the steps of this restore show in the plan."""
         return f"the cluster is restored from {self.restore.source.name}"
 
+    @property
+    def data_verdict(self) -> tuple[list[Refusal], list[Advice]]:
+        """Return the refusals and warnings of the checks that a rebuild in place shares."""
+        wanted, source = self.wanted, self.restore.source
+        members = tuple(
+            NewMember(each.name, each.host, each.advertise_peer_urls, each.quota or DEFAULT_QUOTA)
+            for each in map(wanted.member, self.restore.members)
+        )
+        clients = client_programs(wanted, source.programs)
+        if nodes.control_planes(self):  # the plan stops and starts them
+            clients = replace(clients, kubernetes=False)
+        without = {"peer URLs": "The cluster file is checked when it is read."}
+        if self.begun or not self.recorded.formed:
+            without["clients"] = "No old member serves them."
+        release = wanted.version.line if wanted.version else None
+        other_release = "Or set etcd.version to a release of etcd {}."
+        return check_new_data(NewData(source, members, release, other_release, clients), without)
+
     def has_restored_data(self, name: str) -> bool:
         """Tell whether this member's host is reachable, and has the restored data in place."""
         host = self.observed.reachable.get(name)
@@ -33,3 +57,26 @@ class RestoreInput(PlanningInput):
             and own is not None
             and (host.data.cluster_id, host.data.member_id) == (self.restore.cluster_id, own)
         )
+
+
+def client_programs(wanted: ClusterSpec, in_snapshot: Programs) -> Programs:
+    """Return the programs with keys in the snapshot, and those that the cluster file lists.
+
+    The latter may have begun to use the cluster after the backup.
+    """
+    patroni_hosts = [
+        client.host for client in wanted.consumers if client.program is Program.PATRONI
+    ]
+    api_server_hosts = [
+        client.host for client in wanted.consumers if client.program is Program.KUBE_APISERVER
+    ]
+    scopes = in_snapshot.patroni
+    if patroni_hosts and not scopes:
+        scopes = ("/service/SCOPE",)
+    return replace(
+        in_snapshot,
+        patroni=scopes,
+        kubernetes=in_snapshot.kubernetes or bool(api_server_hosts),
+        patroni_hosts=tuple(filter(None, patroni_hosts)),
+        kubernetes_hosts=tuple(filter(None, api_server_hosts)),
+    )

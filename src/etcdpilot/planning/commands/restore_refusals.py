@@ -12,7 +12,6 @@ from etcdpilot.model.code_names import (
     WOULD_LOSE_QUORUM,
 )
 from etcdpilot.model.edits import SpecEdit
-from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
@@ -31,7 +30,8 @@ def restore_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     yield from unreachable_host_refusals(inputs)
     yield from foreign_data_refusals(inputs)
     yield from changed_place_refusals(inputs)
-    yield from snapshot_refusals(inputs)
+    yield from inputs.data_verdict[0]
+    yield from login_refusals(inputs)
     yield from given_refusals(inputs)
     if not inputs.begun:
         yield from suspect_restore_refusals(inputs)
@@ -133,20 +133,12 @@ def changed_place_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
                 )
 
 
-def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
-    """Refuse a snapshot of a newer minor release, or one whose authentication would lock us out.
+def login_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse a snapshot whose authentication would lock us out.
 
     It would if the cluster has no TLS, and the state has no password of root.
     """
-    source, version = inputs.restore.source, inputs.wanted.version
-    if source.etcd and version is not None and Version.parse(source.etcd).line > version.line:
-        minor_release = ".".join(source.etcd.split(".")[:2])
-        yield Refusal(
-            f"{source.name} was written by etcd {minor_release}, but this cluster runs {version}.",
-            "An older etcd cannot start with data of a newer one, or it reads the data wrongly.",
-            f"Set etcd.version to a release of etcd {minor_release}, or restore an older snapshot.",
-            "I19",
-        )
+    source = inputs.restore.source
     may_log_in = inputs.wanted.encrypted or inputs.recorded.has_root_password
     if source.auth_enabled and not may_log_in:
         yield Refusal(

@@ -7,12 +7,11 @@ from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.consumers import Program
-from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, V2_IS_MISSING, MiB, Programs
+from etcdpilot.model.state.restore_record import V2_IS_MISSING
 from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
-from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.checks.learners import upgrade_first
@@ -29,7 +28,7 @@ def restore_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     source = inputs.restore.source
     if inputs.recorded.formed and not inputs.begun:
         yield from present_data_warnings(inputs)
-        yield from client_warnings(inputs)
+    yield from inputs.data_verdict[1]
     yield from interruption_warnings(inputs)
     yield from lost_member_warnings(inputs)
     yield from source.accepted_loss
@@ -50,12 +49,15 @@ def present_data_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if is_recovery:
         yield f"The cluster continues with {source.name}. {kept}"
     else:
-        yield f"The cluster will only have the keys in {source.name}: newer writes are lost. {kept}"
+        name = label_of(source.name)
+        yield f"The cluster will only have the keys in {name}: newer writes are lost. {kept}"
     if inputs.observed.membership.quorum.answering and not is_recovery:
         option = (
             ["--revision", str(source.revision)] if source.moment else ["--backup", source.name]
         )
         undo = Command("kv undo PREFIX {} --only-missing", option)
+        if split_name(source.name):
+            undo = Command("undo {} --only-missing", short_name(source.name))
         yield "If only some keys are missing, restore only these keys:\n      " + undo
     if serving_v2(inputs) or inputs.wanted.serves_v2:
         yield (
@@ -64,20 +66,8 @@ def present_data_warnings(inputs: RestoreInput) -> Iterator[Advice]:
         )
 
 
-def client_warnings(inputs: RestoreInput) -> Iterator[Advice]:
-    """Say how to prepare Kubernetes and Patroni for the restore, if they use this cluster."""
-    programs = client_programs(inputs.wanted, inputs.restore.source.programs)
-    if nodes.control_planes(inputs):  # the plan stops and starts them
-        programs = replace(programs, kubernetes=False)
-    if lines := programs.before_restore:
-        yield Remedy(
-            "These clients keep their state in this cluster. Prepare them before you go on.",
-            Remedy(*lines).indented("    "),
-        )
-
-
 def snapshot_warnings(inputs: RestoreInput) -> Iterator[str]:
-    """Warn if the revision is not raised, or the snapshot has alarms or nearly fills the quota."""
+    """Warn if the revision is not raised, or the snapshot has alarms."""
     source, restore = inputs.restore.source, inputs.restore
     if not restore.bump:
         yield (
@@ -87,14 +77,6 @@ def snapshot_warnings(inputs: RestoreInput) -> Iterator[str]:
         )
     if source.alarms:
         yield f"{source.name} contains the alarms {', '.join(source.alarms)}; they are disarmed at the end"
-    for name in restore.members:
-        quota = inputs.wanted.member(name).quota or DEFAULT_QUOTA
-        if 0 < quota < source.size * 1.25:
-            yield (
-                f"{source.name} has {source.size // MiB} MiB, and the quota of {name} is {quota // MiB} MiB: raise "
-                "quota-backend-bytes if the members raise NOSPACE"
-            )
-            return
 
 
 def fate_of_present_data(inputs: RestoreInput) -> str:
@@ -198,26 +180,3 @@ def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:
                 "and that is another machine, free it when it is back:\n      "
                 + Command("destroy --only-host {}", old.host)
             )
-
-
-def client_programs(wanted: ClusterSpec, in_snapshot: Programs) -> Programs:
-    """Return the programs with keys in the snapshot, and those that the cluster file lists.
-
-    The latter may have begun to use the cluster after the backup.
-    """
-    patroni_hosts = [
-        client.host for client in wanted.consumers if client.program is Program.PATRONI
-    ]
-    api_server_hosts = [
-        client.host for client in wanted.consumers if client.program is Program.KUBE_APISERVER
-    ]
-    scopes = in_snapshot.patroni
-    if patroni_hosts and not scopes:
-        scopes = ("/service/SCOPE",)
-    return replace(
-        in_snapshot,
-        patroni=scopes,
-        kubernetes=in_snapshot.kubernetes or bool(api_server_hosts),
-        patroni_hosts=tuple(filter(None, patroni_hosts)),
-        kubernetes_hosts=tuple(filter(None, api_server_hosts)),
-    )

@@ -5,9 +5,11 @@ Every recovery and rebuild asks `decide`, on every platform. They differ only in
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, replace
+from functools import partial
 from itertools import combinations
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.reports.clearance import PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways, may_have_forked
 from etcdpilot.model.reports.raft_logs import Relation
@@ -66,8 +68,8 @@ class SourceDecision:
     rivals: tuple[Survivor, ...] = ()  # a person must name one; nothing else is decided then
     history: tuple[str, ...] = ()  # the members of the kept one, if there are several
     given_up: tuple[Survivor, ...] = ()  # those of the others
-    lost: tuple[str, ...] = ()  # a sentence for each gap in the keys
-    v2_lost: tuple[str, ...] = ()
+    lost: tuple[Loss, ...] = ()  # each gap in the keys
+    v2_lost: tuple[Loss, ...] = ()
     lacks_stored: bool = False  # a stored copy has some of the lost writes
 
     @property
@@ -86,9 +88,11 @@ class SourceDecision:
 
         This is a second stage, because the file is verified only if it is taken.
         """
-        best, lost = self.chosen, [f"Writes after {file.name} are lost."]
+        best, since = self.chosen, partial(lacking, file.name, file.revision)
+        lost = [since("", None, f"Writes after {file.name} are lost.")]
         if best is not None and best.source.revision > file.revision:
-            lost.append(f"Without --backup, {best.name} gives revision {best.source.revision}.")
+            sentence = f"Without --backup, {best.name} gives revision {best.source.revision}."
+            lost.append(since(best.name, best.source.revision, sentence))
         return replace(self, source=file, lost=tuple(lost))
 
 
@@ -202,8 +206,8 @@ def backups_of_history(
 
 def losses_in_logs(
     chosen: Survivor, decision: SourceDecision, read: SourceCandidates, wish: SourceWish
-) -> Iterator[str]:
-    """Return a sentence for each member whose WAL has, or may have, writes that `chosen` lacks.
+) -> Iterator[Loss]:
+    """Return a loss for each member whose WAL has, or may have, writes that `chosen` lacks.
 
     Of a member that is left out, only entries that were found count. Members of other histories do
     not count, nor do the peers of a named member if the wish gives up their later writes.
@@ -225,15 +229,17 @@ def is_hidden_from(best: Survivor, member: Survivor) -> bool:
     return is_unknown and are_sound and may_have_forked(best.copy, member.copy)
 
 
-def hidden_losses(best: Survivor | None, members: Sequence[Survivor]) -> Iterator[str]:
-    """Yield a sentence for each member that seems to be behind, but may have another history."""
+def hidden_losses(best: Survivor | None, members: Sequence[Survivor]) -> Iterator[Loss]:
+    """Yield a loss for each member that seems to be behind, but may have another history."""
     for member in members:
         if best is not None and is_hidden_from(best, member):
             yield hidden_by_compaction(best, member)
 
 
-def losses_in_stores(chosen: Survivor, read: SourceCandidates, wish: SourceWish) -> tuple[str, ...]:
-    """Return a sentence for each backup or other stored copy with writes that `chosen` lacks.
+def losses_in_stores(
+    chosen: Survivor, read: SourceCandidates, wish: SourceWish
+) -> tuple[Loss, ...]:
+    """Return a loss for each backup or other stored copy with writes that `chosen` lacks.
 
     Who names a member accepts the loss of what the other members have, so those writes do not
     count.
@@ -251,24 +257,26 @@ def losses_in_stores(chosen: Survivor, read: SourceCandidates, wish: SourceWish)
     return tuple(stored_losses(chosen, read.members, uncovered))
 
 
-def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple[str, ...]:
-    """Return a sentence if a member has served clients a higher revision than the source has."""
+def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple[Loss, ...]:
+    """Return a loss if a member has served clients a higher revision than the source has."""
     for name, revision in served.items():
         if revision > source.revision:
             ends = f"{source.name} ends at {source.revision}"
-            return (f"{name} has served revision {revision}, but {ends}.",)
+            sentence = f"{name} has served revision {revision}, but {ends}."
+            return (lacking(source.name, source.revision, name, revision, sentence),)
     return ()
 
 
-def v2_losses(counts: Mapping[str, int], member: Survivor | None) -> tuple[str, ...]:
-    """Return a sentence about the v2 keys that a rebuild loses, because no snapshot has them.
+def v2_losses(counts: Mapping[str, int], member: Survivor | None) -> tuple[Loss, ...]:
+    """Return the loss of the v2 keys, because no snapshot has them.
 
     It counts those of `member`. If `counts` has no entry for it, the member with the most is taken.
-    There is no sentence if the count is zero.
+    There is no loss if the count is zero.
     """
     name = max(counts, key=counts.__getitem__, default="")
     if member is not None and member.name in counts:
         name = member.name
     if count := counts.get(name):
-        return (f"{name} has {plural(count, 'v2 key')}, and the new data has none.",)
+        sentence = f"{name} has {plural(count, 'v2 key')}, and the new data has none."
+        return (Loss(LossKind.V2_KEYS, "", name, ((0, count),), sentence),)
     return ()

@@ -15,6 +15,7 @@ from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, ListedCopy, LossReport
+from etcdpilot.model.lost_writes import lacking
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.copies import compare
@@ -225,20 +226,29 @@ def add_snapshot(survey: LossSurvey, row: ListedCopy, survivor: Survivor) -> Non
 
 
 def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecision:
-    """Return the decision with a loss for each kept copy of this cluster that the report offers.
+    """Return the decision with a loss if a kept copy of this cluster has more writes.
 
-    Such a copy has more writes. It is never chosen unasked, but `--rebuild` alone must not pass it
-    over either. A decision that has losses already, chooses a history, or has chosen no data of a
-    known cluster is returned unchanged.
+    Such a copy is never chosen unasked, but `--rebuild` alone must not pass it over either. A
+    decision that has losses already, chooses a history, or has chosen no data of a known cluster is
+    returned unchanged.
     """
     chosen = decision.chosen
     if chosen is None or decision.lost or decision.history or not chosen.copy.cluster_id:
         return decision
-    lost = []
-    for kept in map(loss.copy, loss.offers):
-        if kept.revision and kept.cluster_id == chosen.copy.cluster_id:
-            lost.append(f"The data of {chosen.name} lacks writes of the kept copy {kept.name}.")
-    return replace(decision, lost=tuple(lost))
+    used, revision = loss.copy(chosen.name), chosen.source.revision
+    further = [
+        copy
+        for copy in loss.copies
+        if copy.origin is CopyOrigin.KEPT
+        and copy.cluster_id == chosen.copy.cluster_id
+        and ((copy.revision or 0) > revision or copy.has_later_users(used))
+    ]
+    if not further:
+        return decision
+    kept = max(further, key=lambda copy: (copy.revision, copy.auth_revision or 0))
+    sentence = f"The data of {chosen.name} lacks writes of the kept copy {kept.name}."
+    lost = lacking(chosen.name, revision, kept.name, kept.revision, sentence)
+    return replace(decision, lost=(lost,))
 
 
 def heads_of_histories(survivors: Collection[Survivor]) -> list[str]:

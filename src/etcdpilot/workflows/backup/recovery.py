@@ -22,6 +22,7 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance, open_topic
+from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
@@ -45,7 +46,6 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.restores import begun, note_restore, unfinished
 from etcdpilot.workflows.backup import restore_plans
-from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.backup.losses import (
     loss_by_recovery,
     loss_by_restore,
@@ -220,7 +220,8 @@ class QuorumRecovery:
         old_logs = collector.old_logs(old_id, survivor)
         if separate and self.decision.history:
             old_logs = self.with_given_up_logs(old_logs, all_logs)
-        return replace(survivor.source, accepted_loss=self.decision.loss.writes, old_logs=old_logs)
+        accepted = self.decision.loss.sentences
+        return replace(survivor.source, accepted_loss=accepted, old_logs=old_logs)
 
     async def collect_survivors(
         self,
@@ -337,9 +338,10 @@ class QuorumRecovery:
         assert self.restore is not None
         self.needs_copies = True
         if self.collector is not None:
-            given_up = given_up_by(self.decision, self.collector)
-            examined = [survivor.name for survivor in self.collector.usable]
-            note_given_up(context.state, given_up, context.clock.now(), judged=examined)
+            read = self.collector
+            old_data = sides_of_survivors(read.usable, read.logs_left_out, read.old.id)
+            examined = [survivor.name for survivor in read.usable]
+            note_given_up(context.state, old_data, context.clock.now(), judged=examined)
             keyring = Keyring.of(context.wanted, context.state)
             self.collector.save_given_up(keyring, context.wanted.name)
         note_restore(context.state, self.restore)

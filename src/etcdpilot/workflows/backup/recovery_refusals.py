@@ -56,7 +56,7 @@ def loss_refusal(
         what += " Nothing was changed."
     refusal = Refused(
         what,
-        why="\n".join(decision.loss.writes),
+        why="\n".join(decision.loss.sentences),
         remedy=Remedy(
             remedy,
             "To recover without these writes, which then remain only in the renamed data:",
@@ -64,7 +64,7 @@ def loss_refusal(
         ),
         code=WOULD_LOSE_WRITES,
     )
-    refusal.recovery = recovery
+    refusal.recovery, refusal.lost = recovery, decision.loss.writes
     return refusal
 
 

@@ -27,6 +27,7 @@ from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.given_up import close_given_up
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import (
@@ -318,5 +319,5 @@ def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:
     copies = best_of_each_side(StateFolder(root).read(GIVEN_UP))
     if copies and not IS_DRY_RUN.get():
         with suppress(Busy), locked(StateFolder(root), "restore", SystemClock().now()) as state:
-            state.write(GIVEN_UP, ())
+            close_given_up(state)
     return [by_restore(copy, last.lost) for copy in copies]

@@ -14,6 +14,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError, unknown_member
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor, revision_by_clock
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -48,7 +49,7 @@ class RestoreOptions:
     lost: tuple[str, ...] = ()  # members whose machines are gone for good
     keep_revisions: bool = False  # do not raise the revision above those that clients have seen
     accept_data_loss: bool = False
-    shown_loss: tuple[str, ...] | None = None  # all that an answer on a terminal covers
+    shown_loss: tuple[Loss, ...] | None = None  # all that an answer on a terminal covers
     store: str | None = None  # in place of those of the cluster file
     without_state: bool = False
     with_former_cas: bool = False

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import may_serve_apart
+from etcdpilot.diagnosing.cluster_state import serving_apart
 from etcdpilot.diagnosing.data import differences_in, different_data
 from etcdpilot.diagnosing.histories import split_finding, steps_to_give_up, ways_to_choose
 from etcdpilot.diagnosing.start_faults import failed_member, member_for
@@ -39,7 +39,7 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
-from etcdpilot.workflows.change.inventory import Inventory, refusing_alone, unread
+from etcdpilot.workflows.change.inventory import Inventory, unread
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
@@ -81,7 +81,7 @@ async def through_gate(
     held_back = until_history_is_chosen(plan, affected, evidence, consent)
     if held_back:
         return held_back
-    apart = [each for each in evidence.members if may_serve_apart(each, evidence)]
+    apart = serving_apart(evidence)
     refusal = checks.unseen_quorum_refusal(plan, affected, copies)
     if refusal := refusal or checks.unread_quorum_refusal(apart, affected, copies):
         return replace(plan, refusals=(refusal,))
@@ -393,7 +393,7 @@ def silent(places: Sequence[MemberLocation], evidence: ClusterEvidence) -> list[
     answering = {each.name for each in evidence.members if isinstance(each.read, Known)}
     answering |= set(map(plain_name, answering))
     silent_places = []
-    refusing = refusing_alone(evidence)
+    refusing = serving_apart(evidence)
     refusing_names = {plain_name(each.name) for each in refusing}
     for place in places:
         if refusing and (place.name in refusing_names or member_for(place, evidence) in refusing):

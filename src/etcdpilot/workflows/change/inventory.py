@@ -8,13 +8,13 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import serving_apart, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.start_faults import failed_member, member_for
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged
 from etcdpilot.model.reports.histories import contested, histories_of
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.hosts.failed_start_scripts import RunScript
-    from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+    from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -44,7 +44,7 @@ def is_in_doubt(evidence: ClusterEvidence) -> bool:
     differ = any(different_data(evidence)) or any(different_revisions(evidence))
     has_files = any(not failed_member(each, evidence).works for each in evidence.starts)
     is_split = len(histories_of(answering_copies(evidence))) > 1
-    unexamined = evidence.returned or leaving_voters(evidence) or refusing_alone(evidence)
+    unexamined = evidence.returned or leaving_voters(evidence) or serving_apart(evidence)
     return differ or has_files or is_split or bool(unexamined)
 
 
@@ -63,25 +63,13 @@ async def with_copies(
     inventory = Inventory(evidence, connection, context, reads_volumes)
     silent = [each for each in evidence.starts if not failed_member(each, evidence).works]
     examined = {each.location.name for each in silent}
-    refusing = [each.name for each in refusing_alone(evidence) if each.name not in examined]
+    refusing = [each.name for each in serving_apart(evidence) if each.name not in examined]
     returned = [member.name for member in evidence.returned]
     unexamined = inventory.places_of(
         dict.fromkeys((*returned, *leaving_voters(evidence), *refusing))
     )
     copies = await inventory.take([*silent, *map(unread, unexamined)])
     return replace(evidence, copies=contested(copies))
-
-
-def refusing_alone(evidence: ClusterEvidence) -> list[MemberEvidence]:
-    """Return the serving members that refuse a login which other members accept.
-
-    The members of one cluster have the same users, so these may be a cluster of their own. They
-    tell nothing about their data: only their files can be compared.
-    """
-    if not any(isinstance(member.status, Known) for member in evidence.members):
-        return []
-    refusing = (each for each in evidence.members if each.denied and isinstance(each.read, Known))
-    return [each for each in refusing if isinstance(each.status, Unknown)]
 
 
 def leaving_voters(evidence: ClusterEvidence) -> list[str]:

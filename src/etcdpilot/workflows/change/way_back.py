@@ -1,7 +1,7 @@
-"""Ends each change that has given up writes with the way back to them.
+"""Ends each change that has replaced data with the way back to it.
 
-Whoever judges the copies records those with such writes, before they are set aside: the gate, a
-recovery, a rebuild, or the stop of a restore. The step that renames one adds its place. The record
+Whoever has looked at the data records it before it is set aside: the gate, a recovery, or the stop
+of a restore. The step that renames one adds its place. The record
 stays until a change succeeds, so the run that finishes an interrupted one shows it too.
 """
 
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair, by_restore
-from etcdpilot.state.given_up import note_given_up, note_place
+from etcdpilot.state.given_up import close_given_up, note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun, last_restore
 from etcdpilot.workflows.change.interface import Change, Dialog, Origin
@@ -59,7 +59,7 @@ async def ending_with_way_back(
         await find_unrecorded_places(context)
         show_way_back(context, dialog)
         if begun(context.state) is None:  # or more data is yet to be set aside
-            context.state.write(GIVEN_UP, ())
+            close_given_up(context.state)
 
 
 async def find_unrecorded_places(context: LockedContext) -> None:

@@ -21,7 +21,13 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
-from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, kept_name, split_name
+from etcdpilot.model.reports.kept_copies import (
+    SET_ASIDE,
+    KeptCopies,
+    KeptCopy,
+    kept_name,
+    split_name,
+)
 from etcdpilot.observing.starts.kept_copies import (
     DataOwner,
     described,
@@ -33,7 +39,6 @@ from etcdpilot.observing.starts.kept_copies import (
 from etcdpilot.observing.starts.kept_layout import (
     BY_DESTROY,
     OF_EARLIER_CLUSTER,
-    SET_ASIDE,
     KeptFiles,
     time_in_name,
 )

@@ -38,6 +38,8 @@ from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import CHART
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cluster_symptoms
 from etcdpilot.workflows.repair.volume_members import VolumeMembers, rebuild_for_rejoin
 
@@ -155,7 +157,7 @@ class ChartMembers(VolumeMembers):
         volumes = self.volumes = ChartRepair(found, run.tools_image)
         volumes.keep_helpers_for(run)
         self.namespace = found.kubectl.namespace
-        self.rebuild, note = volumes.rebuild, found.group.repair_note
+        self.data, note = volumes.members, found.group.repair_note
         if note:
             self.faults.append(INTERRUPTED)
         # A rebuild reads all volumes by itself.
@@ -179,7 +181,6 @@ class ChartMembers(VolumeMembers):
                 }
                 may_rebuild = bool(suspects) and not self.picture.has_quorum
                 self.reports = await volumes.read([*suspects], may_rebuild=may_rebuild)
-                self.examined = volumes.examined
                 self.unusable = {
                     name: data
                     for name, data in self.reports.items()
@@ -206,7 +207,7 @@ class ChartMembers(VolumeMembers):
         They must not count for a quorum. Their logs say so only now and then, and without a quorum
         no login succeeds. So this reads the other volumes: each database has those IDs.
         """
-        sound = [name for name in self.rebuild.members if name not in self.unusable]
+        sound = [name for name in self.data if name not in self.unusable]
         if len(sound) < 2 or not volumes.has_claims:
             return []
         unread = [name for name in sound if name not in self.reports]
@@ -248,7 +249,7 @@ class ChartMembers(VolumeMembers):
         name, evidence = pod.pod.member, self.diagnosis.evidence
         seat = Seat.OUT if self.picture.has_quorum else Seat.VOTER
         for entry in (member.entry for member in evidence.members if member.entry):
-            if entry.name == name or entry.is_at(self.rebuild.members[name].place.peer_urls):
+            if entry.name == name or entry.is_at(self.data[name].place.peer_urls):
                 seat = Seat.LEARNER if entry.is_learner else Seat.VOTER
         copies = (copy for copy in self.volume_copies if copy.name == name)
         return MemberSymptoms(
@@ -286,7 +287,7 @@ class ChartMembers(VolumeMembers):
             if name not in self.unusable and data.has_wal and not data.damage
         )
         if fault.where in reports:
-            pod = self.rebuild.members[fault.where].place.host
+            pod = self.data[fault.where].place.host
             log = evidence.pods.kubectl.command.plus("logs {} --tail 50", pod)
             look = Remedy("Unless it is still starting, see its log:", log)
             fault = fault.reworded(in_place_of_repair(fault.remedy, look))
@@ -326,7 +327,7 @@ class ChartMembers(VolumeMembers):
         # If a learner passed the readiness probe, a rollout would delete a voter's emptyDir.
         prefers_voter = not (self.volumes.has_claims or self.picture.has_single_voter)
         can_learn = self.manager.can_learn and not prefers_voter
-        member = self.rebuild.members[name]
+        member = self.data[name]
         return kind(member, client, chart, can_learn=can_learn, is_since_11=is_since_11)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
@@ -368,8 +369,10 @@ class ChartMembers(VolumeMembers):
                 volumes.chart.kills = self.may_be_killed
                 async with volumes.stopping(run.user.tell):
                     must_rebuild = cure is Cure.REBUILD or volumes.chart.is_stopped
-                    if must_rebuild or await self.rebuild.unfinished():
-                        await super().change_volumes(repair, run, state)
+                    if must_rebuild or await volumes.has_unfinished_rebuild():
+                        site = self.site(self.data, volumes.chart, CHART, run)
+                        site.examined = volumes.examined
+                        await rebuild_in_place(site, run, repair, state)
         await volumes.chart.mark(None)
         if cure is not Cure.REMOVE:
             await volumes.follow_rollout(run.user.tell, ())

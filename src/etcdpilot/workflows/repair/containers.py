@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from etcdpilot.diagnosing.data_remedies import is_dispensable
 from etcdpilot.diagnosing.histories import answering_copies
@@ -16,11 +15,11 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.repair.symptoms import PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.host_rebuild import HostRebuild
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild.files import look, unfinished_stamp
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, PeerUrls, RebuildSite
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
-from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 MOST_MISSES = 10
@@ -65,44 +64,42 @@ class ContainerRejoin(VolumeRejoin):
         return "it keeps exiting, also without its old data" if self.misses > MOST_MISSES else ""
 
 
-def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
-    """Return a `Rebuild` of the containers that have volumes.
+def volumes_of(installed: Sequence[InstalledMember]) -> dict[str, MemberData]:
+    """Return a shell beside the data of each container that has a volume.
 
-    Return None if none has one, or unless all members are containers with distinct names.
+    Return none unless all members are containers with distinct names.
     """
-    members = {member.name: member for member in installed if member.is_on_volume}
-    if not members or len({member.name for member in installed if member.engine}) < len(installed):
-        return None
-    data = {
-        name: MemberData(member.machine.run, locate_member(member), member.safe_place)
-        for name, member in members.items()
+    if len({member.name for member in installed if member.engine}) < len(installed):
+        return {}
+    return {
+        member.name: MemberData(member.machine.run, locate_member(member), member.safe_place)
+        for member in installed
+        if member.is_on_volume
     }
-    return Rebuild(data, EngineSupervisor(members))
 
 
 class ContainerMembers(VolumeMembers):
     """Is the `RepairPlatform` for members in containers, which are repaired on their volumes."""
 
-    async def complete_symptoms(self, rebuild: Rebuild) -> None:
+    async def complete_symptoms(self, data: Mapping[str, MemberData]) -> None:
         """Add the symptoms that only the volumes show: an interrupted rebuild or rejoin."""
-        self.rebuild, self.by_name = rebuild, {member.name: member for member in self.members}
-        rebuild.trusts_options = self.symptoms.has_moved
+        self.data, self.by_name = data, {member.name: member for member in self.members}
         members = (
             replace(member, is_blocked=self.is_blocked(member.name))
             for member in self.symptoms.members
         )
         # Bitnami's older images run `member update`, which makes a `HiddenLearner`.
-        can_learn = not any(member.bitnami_volume for member in rebuild.members.values())
+        can_learn = not any(member.bitnami_volume for member in data.values())
         self.symptoms = replace(
             self.symptoms,
             members=tuple(members),
             traits=PlatformTraits(reads_all_volumes=True, can_learn=can_learn),
-            is_rebuilding=bool(await rebuild.unfinished()),
+            is_rebuilding=bool(unfinished_stamp(await look(data))),
         )
 
     def can_rebuild(self) -> bool:
         """Tell whether every container has its data on a volume, as a rebuild needs."""
-        return len(self.rebuild.members) == len(self.cluster.config.installed)
+        return len(self.data) == len(self.cluster.config.installed)
 
     def has_rival(self, picture: Picture) -> bool:
         """Tell whether a member with given-up data answers, and the members have different leaders.
@@ -151,25 +148,21 @@ class ContainerMembers(VolumeMembers):
         """Let one container rejoin, or rebuild the cluster on the volumes of all."""
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
             return await self.rejoin(repair, run)
-        members = {
-            member.name: member for member in self.cluster.config.installed if member.is_on_volume
-        }
-        self.rebuild.supervisor = EngineSupervisor(members, kills=self.may_be_killed)
-        change = HostRebuild(
-            run,
-            repair,
-            self.rebuild,
-            partial(self.needs_rebuild, run),
-            answering=self.answering,
-            supervisor=ServiceSupervisor(members),
-            evidence=self.diagnosis.evidence,
-        )
-        await change.carry_out(state)
+        await rebuild_in_place(self.site_for(run), run, repair, state)
+
+    def site_for(self, run: RepairRun) -> RebuildSite:
+        """Describe these containers for a rebuild. If they have moved, their options count."""
+        installed = self.cluster.config.installed
+        members = {member.name: member for member in installed if member.is_on_volume}
+        rules = CONTAINERS
+        if self.symptoms.has_moved:
+            rules = replace(rules, peer_urls=PeerUrls.OPTIONS)
+        return self.site(self.data, EngineSupervisor(members, kills=self.may_be_killed), rules, run)
 
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
         """Return the object that carries out this container's rejoin."""
         member = self.by_name[name].installed
         assert member is not None
         supervisor = EngineSupervisor({member.name: member})
-        data = self.rebuild.members[member.name]
+        data = self.data[member.name]
         return ContainerRejoin(data, client, supervisor, can_learn=self.picture.can_learn)

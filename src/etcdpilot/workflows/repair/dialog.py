@@ -7,6 +7,7 @@ from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
 from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.way_back import WayBack
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -58,6 +59,8 @@ class RepairDialog:
     def show_event(self, event: Event) -> None:
         """Show an event, and record a finished or failed step among the changes."""
         self.user.show_event(event)
+        if isinstance(event, Done | Failed) and Trait.STARTS in event.step.traits:
+            self.report.starts += 1
         if isinstance(event, Done):
             self.report.note_step(event.step)
         elif isinstance(event, Failed) and not event.needs_new_plan:

@@ -6,14 +6,13 @@ takes those: they edit another program's configuration, and no test can run that
 
 import posixpath
 from collections.abc import Iterator
-from contextlib import AsyncExitStack
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import quote
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.hosts.member_data import MemberData, new_stamp
 from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Command, Remedy
@@ -23,20 +22,22 @@ from etcdpilot.model.next_step import REBUILD, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
+from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
+from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
-from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.going_back import SET_ASIDE_FOLDER, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
-from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
+from etcdpilot.workflows.repair.report import RepairReport
 from etcdpilot.workflows.repair.stopped_data import has_active_unit
 from etcdpilot.workflows.repair.symptoms import cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
@@ -128,46 +129,48 @@ class EmbeddedMembers(ForeignMembers):
             name: MemberData(each.machine.run, locate_member(each))
             for name, each in self.hosts.items()
         }
-        change = RebuildChange(run, repair, Rebuild(data, self), self.is_still_stopped)
-        async with AsyncExitStack() as change.stack:
-            change.work = change.stack.enter_context(scratch_folder())
-            new = await change.choose()
-            if new and not run.dry_run:
+        site = replace(self.site(data, self, EMBEDDED, run), is_needed=self.is_still_stopped)
+        async with choosing(site, run, repair) as chooser:
+            choice = await chooser.choose()
+            if choice and not run.dry_run:
                 # The steps that the user takes abandon the data of all members.
                 affected = AffectedMembers(abandoned=frozenset(data))
-                if refusal := clearance_refusal(affected, change.clearance):
+                if refusal := clearance_refusal(affected, chooser.clearance):
                     raise refusal.error
-                raise await self.send_snapshot(new, change)
+                raise await self.send_snapshot(choice, site, run)
 
-    def keep_given_up(self, change: RebuildChange) -> None:
-        """Save on this machine the best copy of each history that the rebuild gives up.
+    def keep_old_data(self, choice: Choice, site: RebuildSite, report: RepairReport) -> None:
+        """Save on this machine the best copy of each history.
 
         The user's steps rename or delete the data and the members, so no name on a host would last.
         """
-        snapshots = {
-            survivor.name: Path(survivor.source.path) for survivor in change.survivors.usable
-        }
-        report, stamp = change.run.report, new_stamp()
-        with volumes_locked(change.rebuild, None) as state:
+        survivors, stamp = choice.survivors.usable, new_stamp()
+        snapshots = {survivor.name: Path(survivor.source.path) for survivor in survivors}
+        with volumes_locked(site.members) as state:
             folder = state.root.absolute() / SET_ASIDE_FOLDER
             named = (
                 replace(each, name=str(folder / f"{quote(each.member, safe='')}.{stamp}.db"))
-                for each in given_up_by(change.decision, change.survivors)
+                for each in sides_of_survivors(survivors)
             )
-            for copy in best_of_each_side(named):
+            best = best_of_each_side(named)
+            for copy in best:
                 make_directory(folder)
                 keep_fetched(state, snapshots[copy.member], copy.name)
-                report.given_up.append(copy)
+            note_given_up(state, best, datetime.now(UTC))
+            close_given_up(state)
+        report.note_given_up(best)
         manager = self.diagnosis.evidence.manager
         stop = Remedy("On each host, after the restore:", manager.stop, "Then from here:")
         report.way_to = lambda copy: replace(by_repair(copy), before=stop)
 
-    async def send_snapshot(self, new: NewCluster, change: RebuildChange) -> LeftUnhealthy:
-        """Send the snapshot to the host with the best data, and keep the given-up data here.
+    async def send_snapshot(
+        self, choice: Choice, site: RebuildSite, run: RepairRun
+    ) -> LeftUnhealthy:
+        """Send the snapshot to the host with the best data, and keep the old data here.
 
         Return an error with the steps that restore it. Raise Refused if that host lacks the room.
         """
-        run, left_out = change.run, change.left_out
+        new, left_out = choice.new, choice.left_out
         member = self.hosts[next(iter(new.peer_urls))]
         manager, host, file = member.manager, member.machine.name, new.snapshot
         assert isinstance(manager, Embedded)
@@ -184,7 +187,7 @@ class EmbeddedMembers(ForeignMembers):
         request = RoomRequest(member.machine.run, locate_member(member), demand)
         if refusals := await room_refusals([request], run.backup or ""):
             raise refusals[0].error
-        self.keep_given_up(change)
+        self.keep_old_data(choice, site, run.report)
         with file.open("rb") as content:
             await beside.send(name, content)
         await beside.run("writing to", PUBLISH, name)

@@ -4,19 +4,22 @@ Only another release and new certificates need an adoption.
 """
 
 import posixpath
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
+from functools import partial
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.matched_members import MatchedMember, matched_members
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     CERTIFICATE_NOT_LOADED,
     NO_LEADER,
+    NO_LOGIN,
     NO_QUORUM,
     STUCK_LEARNER,
     TLS_PREFIX,
@@ -79,6 +82,7 @@ from etcdpilot.workflows.repair.foreign_symptoms import foreign_symptoms, name_o
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.own_changes import disarming
+from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
 from etcdpilot.workflows.repair.space import ways_to_free_space
 from etcdpilot.workflows.repair.symptoms import (
     FULL,
@@ -94,6 +98,9 @@ OF_CERTIFICATES = (
     CERTIFICATE_NOT_LOADED,
 )  # also members without a leader
 WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
+WITH_LOGIN = Remedy(
+    "It needs a login to see the cluster:", Command("repair --user root", again=True)
+)
 THROUGH_API = "Repair it through etcd's API"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 
@@ -357,6 +364,10 @@ class ForeignMembers:
         has_logins = any(member.host for member in self.diagnosis.evidence.installed)
         return [by_adoption(cause, has_logins=has_logins)] if self.has_files else []
 
+    def places_new_hosts(self, move: Move) -> bool:
+        """Tell whether the members that this move gives up can then get the hosts of --new-host."""
+        return False
+
     def task(self, fault: Finding) -> ManualTask:
         """Return the task for a fault that `repair` cannot cure: to follow its finding.
 
@@ -378,6 +389,8 @@ class ForeignMembers:
             if isinstance(start.log, Unknown)
         )
         next_try = OWN_FILE if is_ours(config) else access
+        if fault.rule == NO_LOGIN and not config.user:
+            next_try = WITH_LOGIN
         return ManualTask(fault, Remedy(follow, *unread, signing, next_try))
 
     def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
@@ -419,6 +432,30 @@ class ForeignMembers:
             for member in stranger.members:
                 urls.update(member.peer_urls)
         return frozenset(urls)
+
+    def site(
+        self,
+        members: Mapping[str, MemberData],
+        supervisor: MemberSupervisor,
+        rules: Rules,
+        run: RepairRun,
+    ) -> RebuildSite:
+        """Describe these members for a rebuild in place, with what the diagnosis has seen."""
+        config, evidence = self.cluster.config, self.diagnosis.evidence
+        # Without a leader nobody can log in, so a member that runs may show only its metrics.
+        awake = (each.name for each in evidence.members if isinstance(each.metrics, Known))
+        return RebuildSite(
+            members,
+            supervisor,
+            rules,
+            partial(self.needs_rebuild, run),
+            evidence,
+            config,
+            installed={each.name: each for each in config.installed if each.name in members},
+            examined=evidence.starts,
+            running=(*self.answering, *awake),
+            foreign_urls=self.peer_urls_of_strangers,
+        )
 
     async def needs_rebuild(self, run: RepairRun, _survivors: object) -> bool:
         """Tell whether a planned rebuild is still needed: False only if the lost quorum is back.

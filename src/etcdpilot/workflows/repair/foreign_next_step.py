@@ -23,7 +23,7 @@ from etcdpilot.model.reports.histories import History
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
 from etcdpilot.workflows.repair.chart_pods import chart_of
-from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
+from etcdpilot.workflows.repair.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
@@ -58,9 +58,9 @@ async def foreign_next_step(
             cause = GOING_BACK if goes_back else next(iter(chart.faults), INTERRUPTED)
             return chart, chart.repair_before_reading(cause)
         platform = chart
-    elif rebuild := rebuild_of(cluster.config.installed):
+    elif volumes := volumes_of(cluster.config.installed):
         platform = ContainerMembers(cluster, diagnosis, attempts)
-        await platform.complete_symptoms(rebuild)
+        await platform.complete_symptoms(volumes)
     elif cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
         embedded = EmbeddedMembers(cluster, diagnosis, attempts, run)
         return embedded, await step_on(embedded)

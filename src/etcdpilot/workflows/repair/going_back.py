@@ -12,7 +12,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD
 from etcdpilot.model.repair_picture import Cure
-from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.model.reports.kept_copies import is_kept_name
 from etcdpilot.workflows.repair.interface import RepairRun
 
 SET_ASIDE_FOLDER = "set-aside"  # in a state directory
@@ -43,7 +43,7 @@ def names_kept_copy(backup: str) -> bool:
 
     path = PurePath(backup)
     is_in_state = any(path.match(each) or path.match(f"{each}.age") for each in IN_STATE)
-    return is_in_state or ".aside-" in path.name or split_name(backup) is not None
+    return is_in_state or is_kept_name(backup)
 
 
 def use_restore(name: str, reason: str = "Nothing needs a repair") -> SpecError:

@@ -25,6 +25,7 @@ from etcdpilot.model.next_step import (
     Repair,
     Topic,
 )
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import Survivor
@@ -60,6 +61,9 @@ class RepairPlatform(Protocol):
 
         `picture` includes the answers that are assumed, such as a lost host.
         """
+
+    def places_new_hosts(self, move: Move) -> bool:
+        """Tell whether the members that this move gives up can then get the hosts of --new-host."""
 
     async def would_help(self, repair: Repair) -> bool:
         """Tell whether the repair has anything to do, by planning it without any change.
@@ -121,6 +125,9 @@ class RepairUser(Protocol):
 
         If nobody answers, raise Refused with the options that would give an answer.
         """
+
+    def confirm(self, plan: Plan) -> None:
+        """Ask whether to carry out a plan that changes only files. Raise Refused if not."""
 
     def dialog(self) -> Dialog:
         """Return the dialog that shows a plan, asks for confirmation, and shows progress."""

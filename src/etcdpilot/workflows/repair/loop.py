@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from etcdpilot.etcd.errors import Denied
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
@@ -24,6 +25,7 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import (
     Busy,
+    ClusterFailed,
     EtcdpilotError,
     HostFailed,
     LeftUnhealthy,
@@ -72,6 +74,11 @@ from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.round_diagnosis import diagnose_foreign, find_own_step
 from etcdpilot.workflows.repair.space import COMMANDS as COMPACTIONS
 from etcdpilot.workflows.repair.symptoms import task_for
+from etcdpilot.workflows.repair.unused_options import (
+    has_rebuilt,
+    require_hosts_placed,
+    unhonoured_options,
+)
 
 MOST_ROUNDS = 40
 SETTLING_SECONDS = 8.0  # for members that have just started
@@ -94,6 +101,7 @@ class RepairLoop:
     settled_at: float = 0.0  # until then, a member that does not answer may only be starting
     pause: float = 0.2
     has_reset_password: bool = False
+    starts_before: int = 0  # the last attempt
     answered: Repair | None = None  # by a person, in the last round
     accepted: LossReport | None = None  # what they were shown
     made: MadeMove | None = None  # the last attempt, if it has succeeded
@@ -163,6 +171,8 @@ class RepairLoop:
         run = self.run
         if run.backup and must_go_back(run) and not run.report.changes:
             raise use_restore(run.backup)
+        if run.backup and not has_rebuilt(run):
+            run.user.tell("--backup was not used: the members have their data.")
         show_doubts(diagnosis, run)
         self.describe_if_rebuilt(diagnosis)
 
@@ -306,6 +316,8 @@ class RepairLoop:
             self.failure.advice = Remedy(self.failure.advice, task.remedy)
             return self.failure  # with its own exit code
         what = "etcdpilot cannot repair this by itself."
+        if refusal := unhonoured_options(self.run, task, diagnosis):
+            return refusal
         if "topic" in task.facts:
             return Refused(what, remedy=task.remedy, code=CONFIRMATION_MISSING).with_facts(
                 **task.facts
@@ -320,9 +332,11 @@ class RepairLoop:
         if run.attempts.has_tried(platform, repair):
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
         require_choice_honoured(repair, platform, run)
+        require_hosts_placed(repair, platform, run)
         if wording := wording_of(repair.edits):
             run.user.tell(wording, "")
         self.failure = self.made = None
+        self.starts_before = run.report.starts
         try:
             asyncio.run(platform.carry_out(repair, run))
         except Busy as busy:
@@ -361,6 +375,9 @@ class RepairLoop:
         if repair.move.cure in REBUILDS and not self.may_rebuild_again(error, repair, platform):
             raise error
         has_run = not isinstance(error, Refused | StalePlanError)
+        if repair.move.cure is Cure.START:  # only etcd's own failure may lead to a rejoin
+            has_started = self.run.report.starts > self.starts_before
+            has_run = has_started and isinstance(error, ClusterFailed)
         self.run.attempts.note(platform, repair, has_run=has_run)
         self.failure = error
         self.run.user.tell(while_repairing(error))
@@ -423,7 +440,8 @@ def rules_out_other_moves(error: EtcdpilotError) -> bool:
     is_declined = isinstance(error, Refused) and error.code in DECLINED
     lacks_room = "disks" in error.facts  # any other move would fill the same disk
     is_cut_off = "peer_urls" in error.facts  # or would need the same connection
-    return is_declined or lacks_room or is_cut_off or isinstance(error, LockLost)
+    lacks_login = isinstance(error, Denied) and error.lacks_user
+    return is_declined or lacks_room or is_cut_off or lacks_login or isinstance(error, LockLost)
 
 
 def continue_killed_repair(cluster: SelectedCluster | ForeignCluster, run: RepairRun) -> None:
@@ -479,7 +497,7 @@ def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Rep
         )
 
     if topic is not Topic.HISTORY:
-        yield replace(again_with(ACCEPT_LOSS), shown_loss=tuple(refusal.why.splitlines()))
+        yield replace(again_with(ACCEPT_LOSS), shown_loss=refusal.lost)
         return
     shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
     for copy in shown:

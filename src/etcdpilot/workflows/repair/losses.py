@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from itertools import permutations
 from pathlib import Path
 
+from etcdpilot.diagnosing.cluster_state import serving_apart
 from etcdpilot.diagnosing.histories import answering_copies, sides_of
 from etcdpilot.diagnosing.lost_data import data_faults
 from etcdpilot.diagnosing.start_faults import failed_members
@@ -23,7 +24,7 @@ from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import restore_command_for, snapshot_row, start_survey
 from etcdpilot.workflows.change.gate import STORE_SECONDS
-from etcdpilot.workflows.change.inventory import Inventory, refusing_alone
+from etcdpilot.workflows.change.inventory import Inventory
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
 from etcdpilot.workflows.context.pod_sites import foreign_sites
@@ -159,7 +160,7 @@ async def add_diagnosed(
         survey.causes.setdefault(cause.member, cause)
     survey.returned = dict.fromkeys(survey.returned, False)
     survey.returned |= {member.name: True for member in evidence.returned if member.has_leader}
-    survey.returned |= {member.name: True for member in refusing_alone(evidence)}
+    survey.returned |= {member.name: True for member in serving_apart(evidence)}
     inventory = Inventory(evidence, connection, None)
     for copy in (*answering_copies(evidence), *evidence.copies):
         if copy.url:

@@ -1,6 +1,7 @@
 """Keeps two people from rebuilding one cluster at once. Without a quorum, etcd holds no lock."""
 
 import asyncio
+import os
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
@@ -64,11 +65,15 @@ class MachineLocks:
 async def machines_locked(
     machines: Iterable[MachineAccess], doing: str = "repair"
 ) -> AsyncIterator[MachineLocks]:
-    """Hold the repair lock on all these hosts for the time of the context, and keep renewing it."""
+    """Hold the repair lock on all these hosts for the time of the context, and keep renewing it.
+
+    This machine is locked only by root. Other users have only the lock in their state directory.
+    """
     locks = MachineLocks(owner_line(doing, datetime.now(UTC)))
     keeping = asyncio.create_task(locks.keep())
     try:
-        for _, machine in sorted({machine.name: machine for machine in machines}.items()):
+        as_root = {each.name: each for each in machines if each.is_remote or os.geteuid() == 0}
+        for _, machine in sorted(as_root.items()):
             await locks.acquire(machine)
         yield locks
     finally:

@@ -6,7 +6,7 @@ aside after the next look has compared it. From then on they cannot start, also 
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from functools import partial
+from datetime import UTC, datetime
 
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.hosts.foreign_member import ForeignMember
@@ -14,9 +14,7 @@ from etcdpilot.hosts.member_data import MemberData, new_stamp
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import Rejoin
-from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.next_step import Repair
-from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.given_up import as_sides
@@ -25,13 +23,13 @@ from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.state.directory import LockedState
-from etcdpilot.state.given_up import note_place
+from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
+from etcdpilot.workflows.repair.control_planes import ControlPlanes
+from etcdpilot.workflows.repair.file_steps import file_steps
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild.files import keep_deleted_files
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
-from etcdpilot.workflows.repair.volume_change import context_for_files, follow, plan_for_files
 
 
 @dataclass
@@ -48,15 +46,29 @@ class OldMembers:
     stamp: str = field(default_factory=new_stamp)
 
     async def carry_out(self, repair: Repair, state: LockedState) -> None:
-        """Stop the old members by a checked plan.
-
-        Their data is renamed too, but only if none of them ran when it was compared.
-        """
-        self.state = state
-        context = context_for_files(state, self.take)
-        await follow(
-            with_lock(context, state), partial(self.plan, repair.consent), self.run, repair
-        )
+        """Stop the old members. Rename their data too, if none has run since it was compared."""
+        members, clearance = self.supervisor.members, self.clearance(repair.consent)
+        names, nodes = tuple(members), ControlPlanes(members.items())
+        stop = VolumeAction.STOP_NODES if nodes.names else VolumeAction.STOP
+        actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
+        with file_steps(self.run, state) as steps:
+            if not await steps.agree([ChangeVolumes(each, names) for each in actions], clearance):
+                return
+            async with steps.taking(stop):
+                if self.may_have_run:
+                    data = {
+                        n: MemberData(x.machine.run, locate_member(x)) for n, x in members.items()
+                    }
+                    await keep_deleted_files(data, self.run.report.kept)
+                await nodes.stop()
+                have_run = [await self.supervisor.stop(name) for name in names]
+            if self.may_have_run or any(have_run):
+                return  # the next round compares their data again
+            async with steps.taking(VolumeAction.RETIRE):
+                sides = as_sides(clearance.loss.others, is_of_kubernetes=bool(nodes.names))
+                note_given_up(state, sides, datetime.now(UTC))
+                for name in names:
+                    await self.set_aside(name, state)
 
     def clearance(self, consent: Consent) -> Clearance:
         """Return for the gate which later writes of the old members would be lost, and the consent.
@@ -68,43 +80,7 @@ class OldMembers:
         is_chosen = all(consent.keeps and each.name not in consent.keeps for each in later)
         return Clearance(DataEffect.ABANDONS, PlannedLoss(is_chosen, later), consent)
 
-    async def plan(self, consent: Consent, context: ClusterContext) -> Plan:
-        """Plan to stop the old members.
-
-        Their data is renamed only if none ran when it was compared.
-        """
-        context.clearance = self.clearance(consent)
-        later, has_nodes = context.clearance.loss.others, bool(self.supervisor.control_planes)
-        context.given_up = tuple(as_sides(later, is_of_kubernetes=has_nodes))
-        stop = VolumeAction.STOP_NODES if self.supervisor.control_planes else VolumeAction.STOP
-        actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
-        names = tuple(self.supervisor.members)
-        return plan_for_files(context, [ChangeVolumes(each, names) for each in actions])
-
-    async def take(self, step: ChangeVolumes) -> None:
-        """Carry out one step: stop the old members, or set their data aside.
-
-        Raise StalePlanError if one has run since its data was compared.
-        """
-        if step.action is VolumeAction.RETIRE:
-            for name in step.members:
-                await self.set_aside(name)
-            return
-        if self.may_have_run:
-            await self.keep_deleted_files()
-        await self.supervisor.stop_control_planes()
-        have_run = [await self.supervisor.stop(name) for name in step.members]
-        if any(have_run) and not self.may_have_run:
-            self.may_have_run = True
-            raise StalePlanError("An old member has run since its data was compared.")
-
-    async def keep_deleted_files(self) -> None:
-        """Save the data of each old member that runs on deleted files, before its stop frees it."""
-        members = self.supervisor.members.items()
-        data = {name: MemberData(x.machine.run, locate_member(x)) for name, x in members}
-        await Rebuild(data, self.supervisor, rescued=self.run.report.kept).keep_deleted_files()
-
-    async def set_aside(self, name: str) -> None:
+    async def set_aside(self, name: str, state: LockedState) -> None:
         """Rename one old member's data, and record where it is kept.
 
         If the member is to rejoin, a record on its host says so, also after an interruption.
@@ -120,7 +96,7 @@ class OldMembers:
         report.kept.append((place.host, kept))
         # A member of the new cluster may have its name.
         holder = f"{place.name}@{place.host}" if place.host else place.name
-        note_place(self.state, place.name, kept, place.name if name in self.rejoining else holder)
+        note_place(state, place.name, kept, place.name if name in self.rejoining else holder)
         if name in self.rejoining:
             await member.begin(correction)
         elif installed.manager.owns_members:

@@ -84,6 +84,10 @@ class OwnMembers:
         elif running.issuperset(move.members):
             self.context.hosts.routes.require(move.members)
 
+    def places_new_hosts(self, move: Move) -> bool:
+        """Return True: a member of a cluster file is installed wherever it moves."""
+        return True
+
     async def would_help(self, repair: Repair) -> bool:
         """Tell whether the repair has anything useful to do, by planning it without any change.
 

@@ -31,7 +31,7 @@ from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild.files import look, unfinished_stamp
 
 ROLLOUT_LOOKS = 150  # for each pod
 ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
@@ -57,7 +57,10 @@ class ChartRepair:
             place = replace(locate_member(member), user=str(security.get("runAsUser", "")))
             volume = mount_point(pod) if pod.is_bitnami else ""
             self.members[member.name] = MemberData(run, place, volume)
-        self.rebuild = Rebuild(self.members, self.chart, trusts_options=True, is_one_unit=True)
+
+    async def has_unfinished_rebuild(self) -> bool:
+        """Tell whether a rebuild has begun on any of the volumes."""
+        return bool(unfinished_stamp(await look(self.members)))
 
     def keep_helpers_for(self, run: RepairRun) -> None:
         """Share the temporary pods among all rounds of a repair, and remove them at its end."""
@@ -210,15 +213,13 @@ class ChartRepair:
         try:
             yield
         except EtcdpilotError:
-            if (chart.is_stopped or self.rebuild.stopped) and not await self.rebuild.unfinished():
+            if (chart.is_stopped or chart.was_stopped) and not await self.has_unfinished_rebuild():
                 await chart.start()
                 await chart.mark(None)
             raise
         await chart.start()
-        was_rebuilt = self.rebuild.stamp or self.found.group.repair_note.isdecimal()
-        if was_rebuilt or self.rebuild.stopped:
+        if chart.was_stopped or self.found.group.repair_note.isdecimal():
             await chart.remove_helpers()
-        if was_rebuilt:
             tell("waiting for the pods", "… ")
             try:
                 await chart.wait_until(

@@ -4,7 +4,6 @@ Room is needed most in an outage. So neither a quorum nor most hosts are require
 deleted only on hosts that can be reached, and each of those is locked.
 """
 
-import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -50,16 +49,15 @@ async def foreign_members_locked(
 ) -> AsyncIterator[Confirm]:
     """Take the locks of a repair without a cluster file, and provide a function that confirms them.
 
-    A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd. A local host is
-    locked only by root. The lock in etcd is skipped if etcd refuses or fails, but not if it is
+    A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd. The
+    lock in etcd is skipped if etcd refuses or fails, but not if it is
     held.
     """
     context = pruner.context
     async with AsyncExitStack() as held:
         if places := [each.place for each in pruner.sites]:
             held.enter_context(places_locked(places, COMMAND, home, namespace))
-        as_root = (machine for machine in machines if machine.is_remote or os.geteuid() == 0)
-        on_hosts = await held.enter_async_context(machines_locked(as_root, COMMAND))
+        on_hosts = await held.enter_async_context(machines_locked(machines, COMMAND))
         if context is not None:
             state = held.enter_context(locked(context.state, COMMAND, context.clock.now()))
             try:

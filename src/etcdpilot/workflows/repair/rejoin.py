@@ -28,7 +28,7 @@ from etcdpilot.planning.converge.rejoin import can_add_voter
 from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.repair.rebuild import MemberSupervisor
+from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor
 
 T = TypeVar("T")
 ATTEMPTS = 300  # one each second

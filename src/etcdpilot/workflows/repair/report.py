@@ -44,6 +44,7 @@ class RepairReport:
     moves: list[MadeMove] = field(default_factory=list)
     changes: list[str] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)  # those changes that were shown as progress
+    starts: int = 0  # steps that have started members, or have tried to
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
     kept_at: dict[Step, str] = field(default_factory=dict)  # as the present change fills it
     snapshots: list[str] = field(default_factory=list)  # likewise
@@ -91,6 +92,13 @@ class RepairReport:
     def has_regained_quorum(self) -> bool:
         """Tell whether the cluster had no quorum before the first change, and has one now."""
         return bool(self.moves) and not self.moves[0].before.has_quorum and self.has_quorum
+
+    @property
+    def has_given_up_writes(self) -> bool:
+        """Tell whether the repair has chosen a history, or is known to have lost keys."""
+        counts = (each.counts for each in self.loss.keys) if self.loss else ()
+        has_loss = any(each is None or each.lost or each.changed for each in counts)
+        return bool(self.given_up) and (has_loss or any(x.before.histories for x in self.moves))
 
     @property
     def ways_back(self) -> list[WayBack]:

@@ -6,7 +6,6 @@ installed them can run again afterwards.
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import chain
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
@@ -36,14 +35,16 @@ from etcdpilot.planning.repair.symptoms import (
 )
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.adoption import adopt, by_adoption
+from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign_edits import edits_before_start
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.old_members import OldMembers
 from etcdpilot.workflows.repair.other_hosts import add_hosts, logins_for
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.service_rebuild import ServiceRebuild
+from etcdpilot.workflows.repair.rebuild.files import look
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import SERVICES, RebuildSite
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
@@ -62,13 +63,10 @@ class ServiceMembers(ForeignMembers):
         """
         installed = self.cluster.config.installed
         self.founders = tuple(filter(self.joins_rebuild, installed)) or installed
-        by_name = {member.name: member for member in self.founders}
-        self.supervisor = ServiceSupervisor(by_name, kills=self.may_be_killed)
-        data = {
+        self.data = {
             member.name: MemberData(member.machine.run, locate_member(member))
             for member in self.founders
         }
-        self.rebuild = Rebuild(data, self.supervisor)
         self.new_hosts = run.new_hosts if run else []
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
         if not self.has_hosts:
@@ -108,7 +106,7 @@ class ServiceMembers(ForeignMembers):
         """
         if not any(STAGING in member.machine.names(member.data) for member in self.founders):
             return set()
-        begun = {name: each for name, each in (await self.rebuild.look()).items() if each.has_begun}
+        begun = {name: each for name, each in (await look(self.data)).items() if each.has_begun}
         waiting = {name for name, each in begun.items() if not each.is_done}
         self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=not waiting)
         return {(member.host, member.where) for member in self.founders if member.name in waiting}
@@ -119,7 +117,7 @@ class ServiceMembers(ForeignMembers):
         A member that was found on a host keeps its symptoms.
         """
         self.strangers = strangers_among(self.diagnosis.evidence.copies)
-        urls = self.rebuild.foreign_urls = self.peer_urls_of_strangers
+        urls = self.peer_urls_of_strangers
         gone = {
             member.name
             for member in self.members
@@ -214,6 +212,10 @@ class ServiceMembers(ForeignMembers):
             return step
         what = f"The cluster was rebuilt without {listed(names)}."
         return by_adoption(Finding.error("CLU-002", CLUSTER, what))
+
+    def places_new_hosts(self, move: Move) -> bool:
+        """Tell whether an adoption can install the members that this rebuild leaves out."""
+        return move.cure is not Cure.REPLACE_HOST and self.diagnosis.evidence.manager.can_be_adopted
 
     def newcomers(self) -> dict[str, str]:
         """Map the members that a rebuild has left out to the hosts of --new-host, in name order.
@@ -335,30 +337,24 @@ class ServiceMembers(ForeignMembers):
             return await adopt(self.diagnosis.evidence, repair.cause, run, newcomers.items())
         if repair.means is not Means.DATA:
             return await super().carry_out(repair, run)
-        with volumes_locked(self.rebuild, None) as state:
+        with volumes_locked(self.data) as state:
             if repair.move.cure is Cure.SET_ASIDE:
                 return await self.end_of_old_members(run).carry_out(repair, state)
-            await self.rebuild_for(repair, run).carry_out(state)
+            await rebuild_in_place(await self.site_for(run), run, repair, state)
+        run.report.is_rebuilt_in_place |= bool(run.report.unverified)
 
-    def rebuild_for(self, repair: Repair, run: RepairRun) -> ServiceRebuild:
-        """Prepare the rebuild of these services, and announce removals of `force-new-cluster`."""
-        edits = {}
-        for member in self.founders:
+    async def site_for(self, run: RepairRun) -> RebuildSite:
+        """Describe these services for a rebuild, and announce removals of `force-new-cluster`."""
+        members, edits = {member.name: member for member in self.founders}, {}
+        for name, member in members.items():
+            await ForeignMember(member).require_start_alone(edits_before_start(member))
             if needed := edits_before_start(member):
-                edits[member.name] = needed
-        for needed in edits.values():
-            run.user.tell(wording_of(needed), "")
-        return ServiceRebuild(
-            run,
-            repair,
-            self.rebuild,
-            partial(self.needs_rebuild, run),
-            answering=self.answering,
-            supervisor=self.supervisor,
-            config=self.cluster.config,
-            evidence=self.diagnosis.evidence,
-            edits=edits,
-        )
+                edits[name] = needed
+                run.user.tell(wording_of(needed), "")
+        supervisor = ServiceSupervisor(members, kills=self.may_be_killed)
+        site = self.site(self.data, supervisor, SERVICES, run)
+        nodes = ControlPlanes(members.items())
+        return replace(site, installed=members, control_planes=nodes, edits=edits)
 
     def end_of_old_members(self, run: RepairRun) -> OldMembers:
         """Prepare the change that stops the members from before a rebuild, and sets their data

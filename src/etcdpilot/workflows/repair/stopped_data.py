@@ -16,6 +16,7 @@ from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Repair
 from etcdpilot.model.repair_picture import Cure, Seat
+from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
@@ -25,10 +26,11 @@ from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
-from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import DIRECTORY, PeerUrls, RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Choice
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 QUIET_SECONDS = 20  # longer than the usual pauses between restarts
@@ -120,36 +122,41 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     run.user.tell("checking that nothing starts etcd with this data", "… ")
     await user.stop(name)
     repair = Repair(Finding.error("DATA-016", name, "Its data needs a repair.", "", ""), Remedy())
-    is_embedded = bool(user.installed and isinstance(user.installed.manager, Embedded))
-    rebuild = Rebuild({name: user.data}, user, trusts_options=is_embedded)
-    place = user.data.place
+    place, installed = user.data.place, user.installed
+    rules = DIRECTORY
+    if installed and isinstance(installed.manager, Embedded):
+        rules = replace(rules, peer_urls=PeerUrls.OPTIONS)
     prune = Command("backup prune --data-dir {}", place.data, selects=False)
-    rebuild.prune = prune.option("--wal-dir", place.options.get("wal-dir"))
-    change = RebuildChange(run, repair, rebuild, needs_rebuild, is_directory=True)
-    run.report.way_to = partial(way_in_directory, user, change)
-    with volumes_locked(rebuild, home) as state:
-        await change.carry_out(state)
+    site = RebuildSite({name: user.data}, user, rules, needs_rebuild)
+    site.installed = {name: installed} if installed else {}
+    site.prune = prune.option("--wal-dir", place.options.get("wal-dir"))
+    run.report.way_to = partial(way_in_directory, user, None)
+    with volumes_locked(site.members, home) as state:
+        choice = await rebuild_in_place(site, run, repair, state)
+    run.report.way_to = partial(way_in_directory, user, choice)
     if run.dry_run and run.report.plans:
         raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
-    return change.left_out
+    return choice.left_out if choice else ()
 
 
-def way_in_directory(user: StoppedByUser, change: RebuildChange, copy: GivenUpCopy) -> WayBack:
+def way_in_directory(user: StoppedByUser, choice: Choice | None, copy: GivenUpCopy) -> WayBack:
     """Return the commands that go back to a given-up copy after `repair --data-dir`.
 
     They name the copy by its path: no cluster is selected that would know its member.
     """
     place, installed = user.data.place, user.installed
+    wal = None if installed else place.options.get("wal-dir")
+    undo = Command("undo {} --data-dir {}", short_name(copy.name), place.data, selects=False)
     copy = replace(copy, name=copy.name.removeprefix(f"{copy.member}:"))
-    repair = Command("repair --data-dir {}", place.data, selects=False)
-    repair = repair.option("--wal-dir", None if installed else place.options.get("wal-dir"))
     stop = Remedy(
         instruct("Stop the member first.", Act.STOP), installed.manager.stop if installed else None
     )
     urls: list[str] = []
-    for entry in change.stored:
-        if entry.name not in change.left_out:
+    for entry in choice.stored if choice else ():
+        if choice and entry.name not in choice.left_out:
             urls += (url for url in entry.client_urls if url.startswith("http://"))
     # Without endpoints, a command finds the etcd of this machine, and its certificates.
     endpoints = "" if installed else ",".join(urls)
-    return WayBack(copy, repair.plus("--rebuild --backup {}", copy.name), stop, endpoints)
+    repair = Command("repair --data-dir {}", place.data, selects=False).option("--wal-dir", wal)
+    restore = repair.plus("--rebuild --backup {}", copy.name)
+    return WayBack(copy, restore, stop, endpoints, undo.option("--wal-dir", wal))

@@ -1,64 +1,28 @@
-"""Locks the volumes of members that somebody else runs, and hands their plans to the engine."""
+"""Locks the volumes of members that somebody else runs, and hands their rejoins to the engine."""
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.model.next_step import Repair
-from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.starts import MemberLocation
-from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
-from etcdpilot.model.spec.external import external_cluster
-from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.observation import EtcdObservation, Observation
-from etcdpilot.model.steps.volume_steps import ChangeVolumes
-from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import Identity
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.interface import Change, Goal, Planner
-from etcdpilot.workflows.change.inventory import NOT_READ
 from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.change.stages import run_external_stage
-from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.cluster_context import LockedContext
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
-
-NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
-
-
-def context_for_files(
-    state: LockedState, take: Callable[[ChangeVolumes], Awaitable[None]]
-) -> ClusterContext:
-    """Return a context without endpoints, for steps that change only files.
-
-    `take` carries them out.
-    """
-    context = ClusterContext(NO_CLUSTER, state, hosts_of(NO_CLUSTER), ClusterConnection({}, None))
-    context.external_identity = Identity(NO_CLUSTER.name, "", "", (), formed=True)
-    context.change_volumes = take
-    return context
-
-
-def plan_for_files(context: ClusterContext, steps: Sequence[ChangeVolumes]) -> Plan:
-    """Make a checked plan of steps that change only files, without observing any member."""
-    unasked = Observation((), EtcdObservation(NOT_READ, ()), Membership())
-    recorded, now = remember_identity(context.identity), context.clock.now()
-    return plan_of(PlanningInput(NO_CLUSTER, unasked, recorded, now, {}), steps)
 
 
 def volumes_locked(
-    rebuild: Rebuild, home: Path | None, namespace: str = ""
+    members: Mapping[str, MemberData], home: Path | None = None, namespace: str = ""
 ) -> AbstractContextManager[LockedState]:
-    """Lock the state directory on this machine that stands for the members of this rebuild."""
-    return places_locked(
-        (member.place for member in rebuild.members.values()), "repair", home, namespace
-    )
+    """Lock the state directory on this machine that stands for the data of these members."""
+    return places_locked((member.place for member in members.values()), "repair", home, namespace)
 
 
 def places_locked(
@@ -70,8 +34,12 @@ def places_locked(
     same lock.
     """
     host = min(each.host or "this machine" for each in places)
-    state = StateFolder((home or state_home()) / "hosts" / namespace / host)
-    return locked(state, doing, datetime.now(UTC))
+    return locked(state_of_host(host, home, namespace), doing, datetime.now(UTC))
+
+
+def state_of_host(host: str, home: Path | None, namespace: str) -> StateFolder:
+    """Return the state directory on this machine for repairs of the data on a host, or in a pod."""
+    return StateFolder((home or state_home()) / "hosts" / namespace / (host or "this machine"))
 
 
 async def follow(context: LockedContext, planner: Planner, run: RepairRun, repair: Repair) -> None:
@@ -80,7 +48,7 @@ async def follow(context: LockedContext, planner: Planner, run: RepairRun, repai
     A dry run only shows the plan.
     """
     change = run.as_repair(Change("repair", planner, goal=Goal.STOP), repair)
-    dialog = run.dialog(saves=bool(context.connection.endpoints))
+    dialog = run.dialog(saves=True)
     if run.dry_run:
         plan = await plan_if_allowed(context, change)
         if not plan.changes_nothing:

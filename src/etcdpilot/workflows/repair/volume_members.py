@@ -1,22 +1,21 @@
 """Holds what the repairs of containers and charts share: rejoins and rebuilds on volumes."""
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, STOPS_CLUSTER, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_place
@@ -25,8 +24,6 @@ from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
 from etcdpilot.workflows.repair.volume_change import follow, volumes_locked
@@ -37,11 +34,10 @@ class VolumeMembers(ForeignMembers, ABC):
     only.
     """
 
-    rebuild: Rebuild
+    data: Mapping[str, MemberData]  # a shell beside each volume
     namespace = ""  # of its lock
     about_to_stop: tuple[str, ...] = ()  # when a rejoin resumes a rollout, so they cannot watch it
     volume_copies: tuple[DataCopy, ...] = ()
-    examined: Sequence[StartEvidence] = ()  # the volumes that this look has read
 
     @abstractmethod
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
@@ -117,23 +113,11 @@ class VolumeMembers(ForeignMembers, ABC):
 
     def lock(self) -> AbstractContextManager[LockedState]:
         """Return the lock on this machine that keeps a second repair away from these volumes."""
-        return volumes_locked(self.rebuild, None, self.namespace)
+        return volumes_locked(self.data, None, self.namespace)
 
+    @abstractmethod
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
         """Let one member rejoin, or rebuild the cluster on the volumes of all."""
-        if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
-            return await self.rejoin(repair, run)
-        is_needed = partial(self.needs_rebuild, run)
-        # Without a leader nobody can log in, so a member that runs may show only its metrics.
-        awake = (
-            member.name
-            for member in self.diagnosis.evidence.members
-            if isinstance(member.metrics, Known)
-        )
-        running = (*self.answering, *awake)
-        change = RebuildChange(run, repair, self.rebuild, is_needed, answering=running)
-        change.examined = self.examined
-        await change.carry_out(state)
 
     @asynccontextmanager
     async def open_quorum(
@@ -166,7 +150,7 @@ class VolumeMembers(ForeignMembers, ABC):
             state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))
             opened.change_volumes = partial(take_and_note, rejoin, name, state)
             if rejoin.keeps_volume:
-                opened.volumes = self.rebuild.members
+                opened.volumes = self.data
             opened.volume_copies = self.volume_copies
             if not run.dry_run:
                 await held.enter_async_context(hosts_locked(opened, state))

@@ -32,6 +32,7 @@ from etcdpilot.model.losses import (
 )
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.generations import SettingChange
@@ -152,13 +153,16 @@ async def test_the_result_comes_first_and_the_way_back_is_a_command(
     report.changes, report.kept, report.error = ["write a.env"], [("etcd-0", "/old")], error
     report.edits = (SettingChange("etcd.version", "3.5.1", MARKUP),)
     report.given_up, report.way_to = [GivenUpCopy("etcd-0", name=MARKUP)], by_restore
+    report.moves = [Mock(**{"before.histories": (("etcd-0",), ("etcd-1",))})]
     page = (await browser.get(PAGE)).text
-    command = f"etcdpilot restore '{MARKUP}' -f 'my file.yaml'"
+    report.moves = []
+    command = f"etcdpilot undo {short_name(MARKUP)} -f 'my file.yaml'"
     tasks = ("without a backup", "Restart the clients.", "etcd.version")
     evidence = (CAUSE.what, "Copies of the data", "write a.env", "/old", "start etcd-0")
     assert_in_order(page, result, *tasks, f'data-copy="{escape(command)}"', *evidence)
     (way,) = json.loads((await browser.get(f"{PAGE}.json")).text)["way_back"]
-    assert way["restore"]["line"] == command
+    assert way["undo"]["line"] == command
+    assert way["restore"]["line"] == f"etcdpilot restore '{MARKUP}' -f 'my file.yaml'"
 
 
 async def test_the_result_counts_the_lost_keys_of_the_history_that_was_given_up(

@@ -348,10 +348,15 @@ async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
 
 def refusing(number, **signs):
     working, denial = member(number), Unknown("authentication failed")
+    signs = {"answer": None, "reads": True, "refuses_login": True} | signs
     return replace(working, status=denial, denied=denial, signs=replace(working.signs, **signs))
 
 
-@pytest.mark.parametrize(("other", "is_read"), [(member(2), True), (refusing(2), False)])
+@pytest.mark.parametrize(
+    ("other", "is_read"),
+    [(member(2, metrics={"connected": ()}), True), (member(2), False), (refusing(2), False)],
+    ids=["apart", "connected to it", "all refuse"],
+)
 def test_the_files_of_a_member_are_read_if_it_alone_refuses_the_login(other, is_read):
     evidence = replace(cluster_evidence(), members=(refusing(1), other), managed=True)
     places = [MemberLocation(each.name, {}, "/data", LogSource()) for each in evidence.members]
@@ -364,7 +369,7 @@ def connected_to_second(member):
 
 
 ALONE = replace(member(1, metrics={"connected": ()}), name=A)
-WITH_OTHER_CA = replace(refusing(2, refuses_tls=True), denied=None)
+WITH_OTHER_CA = replace(refusing(2, refuses_tls=True, refuses_login=False), denied=None)
 UNREAD, READ = {"fate": Relation.UNKNOWN}, {"fate": Relation.CONTAINS}
 
 

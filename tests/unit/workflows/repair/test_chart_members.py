@@ -65,7 +65,7 @@ def second_pod(chart):
 
 def chart_with(evidence, *findings, unusable=(), has_claims=True):
     chart = ChartMembers(cluster_of(evidence), diagnosed(evidence, *findings), Attempts())
-    chart.rebuild = Mock(members={"m2": Mock(place=seen(2).location)})
+    chart.data = {"m2": Mock(place=seen(2).location)}
     chart.unusable, chart.volumes = unusable, Mock(has_claims=has_claims)
     return chart
 
@@ -164,7 +164,7 @@ async def test_sound_volumes_stay_unless_the_user_names_them(
 ):
     reports = {"m1": SOUND, "m2": BROKEN, "m3": SOUND}
     volumes = Mock(helping=nullcontext, read=AsyncMock(return_value=reports))
-    volumes.rebuild.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
+    volumes.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
     monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
     chart = chart_with(outage(WAITING))
     chart.lock = nullcontext
@@ -225,7 +225,7 @@ async def test_the_volume_of_a_survivor_shows_who_was_removed(monkeypatch, survi
     reports = {"m1": replace(SOUND, member_id="1", **survivor), "m2": second, "m3": BLANK}
     read = AsyncMock(side_effect=lambda names, **_: {name: reports[name] for name in names})
     volumes = Mock(helping=nullcontext, read=read)
-    volumes.rebuild.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
+    volumes.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
     monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
     leaderless = member(1, read=SILENT, status={"leader": 0})
     chart = chart_with(in_pods(failed=(leaderless, dead(2, SILENT), dead(3, SILENT))))

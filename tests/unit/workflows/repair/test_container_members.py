@@ -2,9 +2,9 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
-from unittest.mock import AsyncMock, MagicMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
-from etcdpilot.hosts.member_data import BLOCKER
+from etcdpilot.hosts.member_data import BLOCKER, SwapState
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.edits import FileEdit, ServiceEdit
@@ -16,8 +16,9 @@ from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair import foreign_members, volume_members
-from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
+from etcdpilot.workflows.repair.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.rebuild.site import PeerUrls
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -47,9 +48,9 @@ async def containers(evidence, *findings, attempts=None, stamp=""):
     evidence = replace(evidence, installed=evidence.installed or three(DOCKER))
     diagnosis = diagnosed(evidence, *findings)
     platform = ContainerMembers(cluster_of(evidence), diagnosis, attempts or Attempts())
-    rebuild = rebuild_of(evidence.installed)
-    rebuild.unfinished = AsyncMock(return_value=stamp)
-    await platform.complete_symptoms(rebuild)
+    states = {"m1": SwapState((), stamp, bool(stamp), False)}
+    with patch("etcdpilot.workflows.repair.containers.look", AsyncMock(return_value=states)):
+        await platform.complete_symptoms(volumes_of(evidence.installed))
     return platform
 
 
@@ -73,8 +74,7 @@ def ways_of(platform, move, seen_as=None):
     },
 )
 def test_only_containers_with_a_volume_and_a_name_of_their_own_are_rebuilt(second, names):
-    rebuild = rebuild_of([installed(1, DOCKER), second])
-    assert (rebuild and list(rebuild.members)) == names
+    assert (list(volumes_of([installed(1, DOCKER), second])) or None) == names
 
 
 @cases(
@@ -179,7 +179,9 @@ async def test_a_rebuild_needs_all_containers(third, findings, stamp, is_offered
     evidence = all_down(seen(1), installed=(*three(DOCKER)[:2], installed(3, third)))
     platform = await containers(evidence, *findings, stamp=stamp)
     assert bool(ways_of(platform, Move(Cure.REBUILD))) is is_offered
-    assert platform.rebuild.trusts_options == any(each.rule == "CLU-028" for each in findings)
+    assert (platform.site_for(unattended()).rules.peer_urls is PeerUrls.OPTIONS) == any(
+        each.rule == "CLU-028" for each in findings
+    )
 
 
 @cases(

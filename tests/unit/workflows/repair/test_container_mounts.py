@@ -10,7 +10,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed.stray_data import DiskTraces
-from etcdpilot.workflows.repair import container_mounts
+from etcdpilot.workflows.repair.rebuild import data_in_use
 from tests.unit.workflows.stopped_members import request, stopped_member
 
 
@@ -22,10 +22,10 @@ def container(data, *, is_up=False):
 
 async def test_a_mount_that_was_edited_under_a_running_container_is_refused(monkeypatch):
     planned = [container("/new"), replace(container("/other"), where="other")]
-    monkeypatch.setattr(container_mounts, "next_containers", lambda _: planned)
-    await container_mounts.require_same_mount(container("/new", is_up=True))
+    monkeypatch.setattr(data_in_use, "next_containers", lambda _: planned)
+    await data_in_use.require_same_mount(container("/new", is_up=True))
     with pytest.raises(Refused, match="in /old, but its next container gets /new"):
-        await container_mounts.require_same_mount(container("/old", is_up=True))
+        await data_in_use.require_same_mount(container("/old", is_up=True))
 
 
 @pytest.mark.parametrize("mounted", [0, 1])
@@ -36,7 +36,7 @@ async def test_a_removed_container_must_get_the_longest_log(monkeypatch, tmp_pat
         for count in (1, 2)
     ]
     traces = DiskTraces(dict.fromkeys(paths, 0), [], set())
-    monkeypatch.setattr(container_mounts, "next_containers", lambda _: ())
-    monkeypatch.setattr(container_mounts, "search_disks", lambda _: traces)
+    monkeypatch.setattr(data_in_use, "next_containers", lambda _: ())
+    monkeypatch.setattr(data_in_use, "search_disks", lambda _: traces)
     with nullcontext() if mounted else pytest.raises(Refused, match=f"the data in {paths[1]},"):
-        await container_mounts.require_same_mount(container(paths[mounted]))
+        await data_in_use.require_same_mount(container(paths[mounted]))

@@ -15,7 +15,7 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild.source import Chooser
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import (
@@ -98,8 +98,8 @@ async def test_a_snapshot_reaches_a_host_only_if_all_are_stopped(
     monkeypatch, unit, dry_run, is_read, is_sent
 ):
     platform = servers(unit)
-    monkeypatch.setattr(RebuildChange, "choose", AsyncMock())
+    monkeypatch.setattr(Chooser, "choose", AsyncMock())
     platform.send_snapshot = AsyncMock(return_value=LeftUnhealthy("Restore it."))
     with suppress(Refused, LeftUnhealthy):
         await platform.carry_out(BUILD, unattended(dry_run=dry_run))
-    assert (RebuildChange.choose.called, platform.send_snapshot.called) == (is_read, is_sent)
+    assert (Chooser.choose.called, platform.send_snapshot.called) == (is_read, is_sent)

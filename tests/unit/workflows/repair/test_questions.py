@@ -12,6 +12,7 @@ from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.edits import FileEdit, Rejoin
 from etcdpilot.model.errors import ClusterFailed, HostFailed, LockLost, Refused, StalePlanError
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.lost_writes import lacking
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     REBUILD,
@@ -218,9 +219,10 @@ def test_yes_accepts_nothing_that_shows_only_during_a_repair(repair, error, opti
 
 
 def test_a_late_answer_covers_only_the_loss_that_was_shown():
+    LATE_LOSS.lost = (lacking("m1", 6, "m2", 9, "It loses 3 writes."),)
     platform, run = WillingPlatform(errors=[LATE_LOSS]), attended()
     RepairLoop(run).take(RECOVER, platform)
-    assert (platform.made[0].shown_loss, run.options) == (("It loses 3 writes.",), [])
+    assert (platform.made[0].shown_loss, run.options) == (LATE_LOSS.lost, [])
 
 
 @cases(

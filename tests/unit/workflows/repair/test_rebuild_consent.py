@@ -1,7 +1,7 @@
 """Which data a rebuild in place takes, and which option each of its losses needs."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack, nullcontext, suppress
+from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,7 +14,7 @@ from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
-from etcdpilot.model.errors import HostFailed, Refused, StalePlanError
+from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
@@ -22,12 +22,11 @@ from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.workflows.context.stored_copies import StoredCopies
-from etcdpilot.workflows.repair import rebuild_change
-from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild import files, source
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
+from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, DIRECTORY, RebuildSite
 from tests.unit.doctor_evidence import ENTRIES, entry
 from tests.unit.start_evidence import seen
 from tests.unit.tables import cases, refused_if
@@ -83,13 +82,14 @@ class Disks:
 @pytest.fixture
 def probe(monkeypatch):
     probe = AsyncMock(return_value=LostMemberProbes())
-    monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
+    monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.left_out_watch.look_from", probe)
     return probe
 
 
 @pytest.fixture
 def change_for(monkeypatch, tmp_path, probe):
-    monkeypatch.setattr(rebuild_change, "verify_source", AsyncMock(return_value=BACKUP))
+    monkeypatch.setattr(source, "verify_source", AsyncMock(return_value=BACKUP))
+    monkeypatch.setattr(files.Disks, "require_room_for", AsyncMock())
 
     def build(disks, run, **answer):
         monkeypatch.setattr(
@@ -98,13 +98,13 @@ def change_for(monkeypatch, tmp_path, probe):
         run.backup = BACKUP.name if disks.has_backup else None
         run.user.open_backup = lambda name: nullcontext(BackupInput(Path(name), name))
         places = [seen(number + 1).location for number in range(disks.members)]
-        rebuild = Rebuild(
-            {each.name: MemberData(AsyncMock(return_value=b""), each) for each in places}, None
+        members = {each.name: MemberData(AsyncMock(return_value=b""), each) for each in places}
+        rules = DIRECTORY if disks.is_directory else CONTAINERS
+        site, repair = (
+            RebuildSite(members, None, rules, AsyncMock()),
+            Repair(fault(), Remedy(), **answer),
         )
-        repair, is_needed = Repair(fault(), Remedy(), **answer), AsyncMock(return_value=True)
-        change = RebuildChange(run, repair, rebuild, is_needed, disks.is_directory)
-        change.work, change.stack = tmp_path, AsyncExitStack()
-        return change
+        return source.Chooser(site, run, repair, tmp_path, AsyncExitStack(), LeftOutWatch(site))
 
     return build
 
@@ -168,7 +168,14 @@ async def test_an_earlier_answer_covers_the_rebuild_but_no_loss(
     assert asked(run) == questions
 
 
-@cases("end, questions", {"the same loss": (105, [LOSS]), "a larger one": (106, [LOSS, LOSS])})
+@cases(
+    "end, questions",
+    {
+        "the same loss": (105, [LOSS]),
+        "a smaller one": (104, [LOSS]),
+        "a larger one": (106, [LOSS, LOSS]),
+    },
+)
 async def test_a_person_is_asked_again_if_the_stopped_data_shows_more(change_for, end, questions):
     disks, run = Disks(logs={"m1": LogEnd(2, 105, True)}), attended()
     change = change_for(disks, run)
@@ -189,7 +196,7 @@ SPLIT = Disks([data_of("m1"), data_of("m2", 200, "c2")], members=2)
 
 
 @cases(
-    "disks, options, source",
+    "disks, options, used",
     {
         "the newest member": (BEHIND, "", "m2"),
         "the named member": (BEHIND, "--member m1", "m1"),
@@ -209,20 +216,20 @@ SPLIT = Disks([data_of("m1"), data_of("m2", 200, "c2")], members=2)
         ),
     },
 )
-async def test_the_source_of_the_new_cluster(change_for, disks, options, source):
-    new = await change_for(disks, unattended(f"--rebuild {LOSS} {options}")).choose()
-    assert new.snapshot == Path(source)
+async def test_the_source_of_the_new_cluster(change_for, disks, options, used):
+    new = (await change_for(disks, unattended(f"--rebuild {LOSS} {options}")).choose()).new
+    assert new.snapshot == Path(used)
     assert new.revision >= max(each.source.revision for each in disks.found) + BUMP
 
 
 async def test_the_member_with_the_best_data_comes_first(change_for):
-    new = await change_for(BEHIND, attended()).choose()
+    new = (await change_for(BEHIND, attended()).choose()).new
     assert list(new.peer_urls.items()) == [("m2", entry(2).peer_urls), ("m1", entry(1).peer_urls)]
 
 
 async def test_after_a_loss_the_revision_is_above_any_that_clients_may_have_seen(change_for):
     highest = revision_by_clock(datetime.now(UTC))
-    assert (await change_for(Disks(GAPS), attended()).choose()).revision >= highest + BUMP
+    assert (await change_for(Disks(GAPS), attended()).choose()).new.revision >= highest + BUMP
 
 
 def keeping_m1(shown_revision):
@@ -288,9 +295,9 @@ async def test_what_no_option_allows(change_for, probe, disks, error, text):
 )
 async def test_where_the_peer_url_of_a_member_comes_from(change_for, trusts_options, url):
     change = change_for(Disks(), unattended())
-    change.rebuild.trusts_options = trusts_options
-    change.rebuild.members["m1"].place.options["initial-advertise-peer-urls"] = "https://new"
-    assert (await change.choose()).peer_urls == {"m1": (url,)}
+    change.site.rules = CHART if trusts_options else CONTAINERS
+    change.site.members["m1"].place.options["initial-advertise-peer-urls"] = "https://new"
+    assert (await change.choose()).new.peer_urls == {"m1": (url,)}
 
 
 @cases(
@@ -303,27 +310,8 @@ async def test_where_the_peer_url_of_a_member_comes_from(change_for, trusts_opti
 )
 async def test_any_sign_of_life_counts_as_running(change_for, runs, answering, expected):
     change = change_for(Disks([replace(data_of("m1"), running=runs)]), unattended())
-    change.answering = answering
+    change.site.running = answering
     assert (await change.read()).usable[0].running is expected
-
-
-@cases(
-    "action, is_needed, is_taken",
-    {
-        "the stop": (VolumeAction.STOP, True, True),
-        "the quorum is back": (VolumeAction.STOP, False, False),
-        "the new cluster serves": (VolumeAction.CLEAN, False, True),
-    },
-)
-async def test_a_rebuild_can_become_needless_only_before_its_stop(
-    change_for, action, is_needed, is_taken
-):
-    change = change_for(Disks(), unattended())
-    await change.choose()
-    change.is_needed.return_value, change.rebuild.take = is_needed, AsyncMock()
-    with suppress(StalePlanError):
-        await change.take(ChangeVolumes(action, ("m1",)))
-    assert change.rebuild.take.called is is_taken
 
 
 @cases("is_alone, name", {"rebuilt alone": (True, "other"), "beside others": (False, None)})

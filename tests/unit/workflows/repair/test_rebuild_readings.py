@@ -5,6 +5,7 @@ import os
 import shutil
 from collections import Counter
 from dataclasses import replace
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -22,10 +23,11 @@ from etcdpilot.observing.starts.data_copies import files_in, read_piece
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.backup import survivors
-from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
-from etcdpilot.workflows.repair.rebuild import Rebuild
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
@@ -48,21 +50,23 @@ async def test_only_a_member_with_a_late_write_is_read_again(tmp_path, monkeypat
     calls = Counter()
     members = {x: counting(stopped_member(tmp_path, x, 2, WRITES), calls) for x in MEMBERS}
     run, repair = unattended("--rebuild"), Repair(INTERRUPTED, Remedy())
-    change = RebuildChange(run, repair, Rebuild(members, AsyncMock()), AsyncMock())
     seen = [await examine(LocalMachine().run, each.place) for each in members.values()]
-    change.work, change.examined = tmp_path / "work", [replace(x, runs=False) for x in seen]
-    stop, *_ = await change.steps()
-    assert (calls["old", EXAMINE] == 0) is has_stamps
-    shutil.rmtree(tmp_path / "new")
-    stopped_member(tmp_path, "new", 2, [*WRITES, request(4, b"late write", b"1")])
-    calls.clear()
+    site = RebuildSite(members, AsyncMock(), CONTAINERS, AsyncMock())
+    site.examined = [replace(x, runs=False) for x in seen]
 
-    await change.take(stop)
+    def write_while_asking(plan):
+        assert (calls["old", EXAMINE] == 0) is has_stamps
+        shutil.rmtree(tmp_path / "new")
+        stopped_member(tmp_path, "new", 2, [*WRITES, request(4, b"late write", b"1")])
+        calls.clear()
 
-    assert b"late write" in change.rebuild.new.snapshot.read_bytes()
+    run.user.confirm = write_while_asking
+    with volumes_locked(members, tmp_path / "state") as state:
+        await rebuild_in_place(site, run, repair, state)
+
+    assert b"late write" in Path(members["old"].place.database).read_bytes()
     assert (calls["old", EXAMINE] + calls["old", READ_BLOCKS] == 0) is has_stamps
     assert salvage.call_count == (3 if has_stamps else 4)
-    assert not list(change.work.glob("mirror-*"))
 
 
 @pytest.mark.parametrize(("quiet_seconds", "looks"), [(-1, 1), (3600, 2)])

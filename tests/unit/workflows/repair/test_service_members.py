@@ -21,7 +21,6 @@ from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.other_hosts import were_founded_together
-from etcdpilot.workflows.repair.rebuild import Rebuild
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import all_down, seen
 from tests.unit.tables import cases
@@ -207,7 +206,7 @@ async def test_neither_an_empty_member_nor_a_stale_record_makes_an_old_member(mo
 )
 async def test_a_member_that_awaits_its_swap_has_not_returned(monkeypatch, second, expected):
     states = {"m1": SwapState((), "stamp", True, True), "m2": second}
-    monkeypatch.setattr(Rebuild, "look", AsyncMock(return_value=states))
+    monkeypatch.setattr("etcdpilot.workflows.repair.services.look", AsyncMock(return_value=states))
     evidence = replace(await after_rebuild(monkeypatch, {}), installed=three(files=[STAGING]))
     _, step = await look(evidence)
     assert outcome(step) == expected

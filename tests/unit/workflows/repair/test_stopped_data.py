@@ -13,7 +13,6 @@ from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.repair import stopped_data
-from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.stopped_data import StoppedByUser, repair_stopped
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import installed
@@ -117,18 +116,18 @@ async def test_sound_data_is_rebuilt_only_on_request(
 ):
     decisions = []
 
-    async def decide(change, state):
-        decisions.append(await change.is_needed(survivors))
+    async def decide(site, *_):
+        decisions.append(await site.is_needed(survivors))
 
-    monkeypatch.setattr(RebuildChange, "carry_out", decide)
+    monkeypatch.setattr(stopped_data, "rebuild_in_place", decide)
     await repair_stopped(StoppedByUser(data, None), unattended(options, backup=backup), tmp_path)
     assert decisions == [is_rebuilt]
 
 
 async def test_data_in_use_is_not_even_read(monkeypatch, tmp_path, data):
-    monkeypatch.setattr(RebuildChange, "carry_out", AsyncMock())
+    monkeypatch.setattr(stopped_data, "rebuild_in_place", AsyncMock())
     with pytest.raises(Refused):
         await repair_stopped(
             StoppedByUser(data, installed(1, output=b"active")), unattended(), tmp_path
         )
-    RebuildChange.carry_out.assert_not_called()
+    stopped_data.rebuild_in_place.assert_not_called()

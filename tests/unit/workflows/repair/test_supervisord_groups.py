@@ -87,7 +87,7 @@ async def test_an_edit_that_is_not_loaded_is_refused_before_any_change(path):
         "start": ForeignMember(member).start,
         "restart": ForeignMember(member).restart,
         "removal": lambda: platform.would_help(repair),
-        "rebuild": lambda: platform.rebuild_for(repair, unattended("--rebuild")).carry_out(Mock()),
+        "rebuild": lambda: platform.site_for(unattended("--rebuild")),
     }
     with pytest.raises(Refused, match="group store"):
         await paths[path]()

@@ -18,7 +18,7 @@ from etcdpilot.observing.starts.failed_starts import examine, start_damage
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.context.stored_copies import StoredCopies
-from etcdpilot.workflows.repair.earlier_reading import EarlierReading
+from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 
 
 class ForeignSurvivors(SurvivorCollector):

@@ -1,7 +1,10 @@
-"""Checks the mount of a container that its unit creates anew at each start."""
+"""Keeps a rebuild from taking other data than the members have used, such as an earlier copy."""
 
+import posixpath
 from dataclasses import replace
 
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import DataReport
@@ -10,6 +13,42 @@ from etcdpilot.observing.installed.finder import next_containers
 from etcdpilot.observing.installed.stray_data import search_disks
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.repair.rebuild.site import RebuildSite
+
+# $1 the database that a member has used, $2 the one that its files name.
+IS_NEWER = '[ ! -e "$1" ] || { [ -e "$2" ] && [ ! "$1" -nt "$2" ]; } || echo newer'
+IS_OTHER = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
+
+
+async def require_data_in_use(site: RebuildSite) -> None:
+    """Raise Refused if the files of a member name other data than it has used."""
+    failed = failed_members(site.evidence) if site.evidence else ()
+    served = {each.location.name: each.log.served_with.get("data-dir", "") for each in failed}
+    members = site.guarded("data in use").items()
+    await gather_all(*(require_own_data(name, x, served.get(name, "")) for name, x in members))
+
+
+async def require_own_data(name: str, member: InstalledMember, last_served: str) -> None:
+    """Raise Refused if this member's files name another data directory than it has last used.
+
+    `last_served` is the directory that its log shows, if it does not run. That one counts only if
+    its database is newer than the configured one, or the configured one is missing.
+    """
+    await require_same_mount(member)
+    if member.process and member.process.data:
+        used, root, script = member.process.data, f"/proc/{member.process.pid}/root", IS_OTHER
+    elif last_served and not member.engine:
+        used, root, script = posixpath.join(member.directory, last_served), "", IS_NEWER
+    else:
+        return
+    files = f"{root}{used}/member/snap/db", locate_member(member).database
+    if await member.machine.run("comparing its databases", script, *files):
+        raise Refused(
+            f"{name} has last used the data in {used}, but its files name {member.data}.",
+            why="A rebuild from there would lose its newest writes.",
+            remedy=f"On {member.machine.name}, set `data-dir` back to {used}. Run this again, without a restart.",
+            code="I7",
+        )
 
 
 async def require_same_mount(member: InstalledMember) -> None:

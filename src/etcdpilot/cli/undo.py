@@ -1,0 +1,228 @@
+"""`undo`: finds the data from before an event, and runs the command that goes back to it.
+
+That command is `restore`, `repair --rebuild` or `kv undo`, with its own question and guards.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console import invocation
+from etcdpilot.console.advice import repeat_only_options, say, selection
+from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.groups import flag, run_in_place
+from etcdpilot.console.options import MEANT, TOOLS_IMAGE
+from etcdpilot.console.restores import DETAILS, LOST
+from etcdpilot.console.text import clean, wrapped
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK, WOULD_LOSE_WRITES
+from etcdpilot.model.errors import Refused, SpecError
+
+if TYPE_CHECKING:
+    from etcdpilot.console.undo_events import History
+    from etcdpilot.model.reports.undo_events import UndoEvent
+
+FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
+DIRECTORIES = ("--data-dir", "--wal-dir")
+MISSING_KEYS = (
+    "Keys that were deleted on purpose come back too. Overwritten keys keep their present values."
+)
+
+
+@click.command()
+@invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.DIFF)
+@click.argument("name", required=False)
+@flag("--list", "lists", help="Show the events that have kept data, and change nothing.")
+@flag("--only-missing", help="Bring back the missing keys, and change no other.")
+@flag("--dry-run", help="Show what going back would lose, and change nothing.")
+@flag("--yes", help="Do not ask. This needs NAME, and accepts the loss of all writes since.")
+@DETAILS
+@LOST
+@click.option("--data-dir", type=FOLDER, help="Go back in a stopped member's data directory.")
+@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@flag("--accept-data-loss", hidden=True)
+@MEANT
+@TOOLS_IMAGE
+@invocation.shared(invocation.ENDPOINTS)
+def undo(
+    call: invocation.Invocation,
+    name: str | None,
+    lists: bool,
+    only_missing: bool,
+    dry_run: bool,
+    lost: tuple[str, ...],
+    data_dir: str | None,
+    wal_dir: str | None,
+    meant: str | None,
+    tools_image: str,
+    **_: bool,
+) -> None:
+    """Go back to the data from before a restore, a rebuild or the choice of a history.
+
+    Shows which keys that would lose now, and asks. The present data is kept, so an undo can be
+    undone too. NAME is that of an event, or the path of a kept copy. Without it, the last event is
+    undone. Selects the cluster as `repair` does.
+    """
+    from etcdpilot.console.undo_events import history_document, history_of, history_text
+
+    if wal_dir and not data_dir:
+        raise click.UsageError("--wal-dir needs --data-dir.")
+    if lists and (name or only_missing):
+        raise click.UsageError("--list takes no name, and no --only-missing.")
+    # The endpoints beside --data-dir are those of the cluster that gets the missing keys.
+    searched = replace(call, external=ExternalCluster()) if data_dir and only_missing else call
+    if data_dir:
+        repeat_only_options()
+    history = history_of(searched, data_dir, wal_dir, tools_image)
+    if lists:
+        call.print_report(history_document(history), history_text(history))
+        return
+
+    copy = name or ""
+    if "/" not in copy:
+        event = event_named(name, history) if name else last_event(history)
+        copy = copy_to_go_back_to(event, history, only_missing=only_missing)
+        if call.yes and not (name or dry_run):
+            what = "--yes needs the name of the event, because a later one may have followed."
+            remedy = Remedy("To undo this one:", undo_with(event.name, "--yes"))
+            raise Refused(what, remedy=remedy, code=CONFIRMATION_MISSING)
+        name = event.name
+    if data_dir and not copy.startswith("/"):
+        copy = copy.partition(":")[2] or copy
+
+    if only_missing:
+        say(wrapped("! ", MISSING_KEYS))
+        words = ["kv", "undo", "", "--backup", copy, "--only-missing"]
+    else:
+        words = going_back_to(copy, history, lost, meant, is_agreed=call.yes)
+    confirmed = undo_with(name or copy, "--yes")  # while the typed options are still these
+    try:
+        run_in_place(words, without=DIRECTORIES if only_missing else ())
+    except Refused as refusal:
+        if not call.yes and refusal.code in (CONFIRMATION_MISSING, WOULD_LOSE_WRITES):
+            refusal.advice = Remedy("To go back without a question:", confirmed)
+        raise
+
+
+def going_back_to(
+    copy: str, history: History, lost: tuple[str, ...], meant: str | None, *, is_agreed: bool
+) -> list[str]:
+    """Return the words of the command that gives the whole cluster the data of this copy.
+
+    With --yes, the name of the event is the consent: it says which cluster is meant, too.
+    """
+    if not history.cluster:
+        return ["repair", "--rebuild", "--backup", copy, *(["--accept-data-loss"] * is_agreed)]
+    words = ["restore", copy]
+    for member in sorted(set(history.lost) - set(lost)):
+        words += ["--lost", member]
+    if is_agreed and not meant:
+        words += ["--yes-i-mean", history.cluster]
+    return words
+
+
+def undo_with(*words: str) -> Command:
+    """Return this command with these words in place of its name, and the user's other options."""
+    typed = replace(selection(), arguments=())
+    if "--list" in words:
+        typed = replace(typed, options=tuple(x for x in typed.options if x[0] in DIRECTORIES))
+    _, *line = Command("undo {}", list(words), again=True).selected(typed)
+    return Command(words=tuple(line), selects=False)
+
+
+def event_named(name: str, history: History) -> UndoEvent:
+    """Return the event with this name. Raise SpecError if there is none."""
+    for event in history.events:
+        if event.is_named(name):
+            return event
+    raise SpecError(
+        f"There is no event {clean(name)}.",
+        why=unsearched_text(history),
+        remedy=Remedy("To see all events:", undo_with("--list")),
+    )
+
+
+def last_event(history: History) -> UndoEvent:
+    """Return the event that `undo` means without a name. After an interruption, that is the same.
+
+    Raise Refused if there is none, or if a restore was interrupted before it replaced any data.
+    """
+    from etcdpilot.model.reports.kept_copies import split_name
+    from etcdpilot.model.reports.undo_events import UNDO
+
+    events = [each for each in history.events if not (each.is_open and each.command == UNDO)]
+    restore = history.interrupted
+    if restore and not split_name(restore.source.name) and not any(x.is_open for x in events):
+        what = f"The interrupted restore of {restore.source.name} has replaced no data yet."
+        remedy = Remedy("To go on with the old data:", Command("restore --cancel"))
+        raise Refused(what, remedy=remedy, code=NO_WAY_BACK)
+    if not events:
+        remedy = Remedy("To undo changes of keys:", Command("kv undo PREFIX --since 10m"))
+        what = "Nothing to undo: no restore or repair has kept data of this cluster."
+        raise Refused(what, why=unsearched_text(history), remedy=remedy, code=NO_WAY_BACK)
+    return events[0]
+
+
+def copy_to_go_back_to(event: UndoEvent, history: History, *, only_missing: bool) -> str:
+    """Show the event, and name the copy with its data. Raise Refused if there is no way back."""
+    from etcdpilot.console.undo_events import age_of, summary_of
+    from etcdpilot.model.reports.undo_events import EventKind
+    from etcdpilot.model.reports.way_back import by_repair
+
+    heading = f"{event.name}, {age_of(event)} ago: {summary_of(event)}."
+    if event.kind is not EventKind.REPLACED:
+        raise nothing_replaced(heading, event, history)
+    say(wrapped("", clean(heading)))
+    source = event.source
+    if source is None:
+        copies = [f"{x.name}: {x.problem or f'revision {x.revision}'}" for x in event.copies]
+        choices = [undo_with(x.name) for x in event.copies if not x.problem]
+        raise Refused(
+            f"No copy with all writes of that data was found. The best was {event.missing}.",
+            why="\n".join([*copies, unsearched_text(history)]).strip(),
+            remedy=Remedy("To go back with fewer writes:" if choices else None, *choices[:1]),
+            code=NO_WAY_BACK,
+        )
+    if event.missing:
+        say(
+            wrapped(
+                "! ",
+                clean(
+                    f"{event.missing} is gone. {source.member or source.name} has kept the same writes."
+                ),
+            )
+        )
+    if only_missing and any(each.is_of_kubernetes for each in event.recorded):
+        way = by_repair(replace(event.recorded[0], name=source.name))
+        what = "Objects of Kubernetes must not be written past its API server."
+        raise Refused(what, remedy=way.for_keys, code=NO_WAY_BACK)
+    return source.name
+
+
+def nothing_replaced(heading: str, event: UndoEvent, history: History) -> Refused:
+    """Say what a rejoin or a correction has kept, and where. Neither is undone."""
+    from etcdpilot.model.reports.undo_events import EventKind
+
+    kept = [f"    {copy.member}: {copy.path}" for copy in event.copies]
+    why = "The cluster kept its data, so there is nothing to go back to. The old files are here:"
+    compare = None
+    if event.kind is EventKind.CORRECTED:
+        why = "No data was replaced. To take the correction back, copy these old files into place:"
+    elif event.source and (event.source.revision or 1) > 1:
+        compare = Remedy(
+            "To compare them with the cluster:", Command("backup diff {}", event.source.name)
+        )
+    others = (each for each in history.events if each.kind is EventKind.REPLACED)
+    earlier = None
+    if last := next(others, None):
+        earlier = Remedy(f"To undo the last {last.command}:", undo_with(last.name))
+    remedy = Remedy(compare, earlier)
+    return Refused(heading, why="\n".join([why, *kept]), remedy=remedy, code=NO_WAY_BACK)
+
+
+def unsearched_text(history: History) -> str:
+    """Name the places that could not be searched for kept copies."""
+    return "\n".join(f"Not searched: {x}. {why}" for x, why in history.kept.unexamined.items())

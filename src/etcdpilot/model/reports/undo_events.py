@@ -1,0 +1,172 @@
+"""Turns kept copies into the events that have left them: restores, rebuilds and rejoins.
+
+The record of this machine says which copies share a history, and which is the best. Copies that it
+does not know, from another machine or an earlier release, are grouped by their times.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.kept_copies import KeptCopy, short_name
+from etcdpilot.model.state.restore_record import GivenUpCopy
+
+ONE_CHANGE = timedelta(minutes=2)  # between the renames of one restore
+UNDO = "undo"  # the command of an event that has gone back to a kept copy
+
+
+class EventKind(Enum):
+    """The values are in JSON."""
+
+    REPLACED = "replaced"  # by a restore, a rebuild, or the choice of another history
+    REJOINED = "rejoined"  # the cluster went on with the data of the other members
+    CORRECTED = "corrected"  # the files that start a member
+
+
+@dataclass(frozen=True, slots=True)
+class UndoEvent:
+    """Is one change that has kept something. A change of a split cluster has one for each side."""
+
+    name: str
+    kind: EventKind
+    time: datetime
+    command: str
+    copies: tuple[KeptCopy, ...]  # that are still there, the best first
+    recorded: tuple[GivenUpCopy, ...] = ()  # the best first
+    is_open: bool = False  # its change was interrupted
+
+    @property
+    def revision(self) -> int | None:
+        """Return the revision that the data had, as far as that is known."""
+        if self.source and self.source.revision:
+            return self.source.revision
+        return (self.recorded[0].revision or None) if self.recorded else None
+
+    @property
+    def source(self) -> KeptCopy | None:
+        """Return the copy to go back to: the best one, or else another with the same writes."""
+        readable = [copy for copy in self.copies if not copy.problem]
+        if not self.recorded:
+            return next(iter(readable), None)
+        best = self.recorded[0]
+        for copy in readable:
+            if short_name(copy.name) == short_name(best.name):
+                return copy
+        complete = (copy for copy in readable if (copy.revision or 0) >= max(best.revision, 1))
+        return max(complete, key=lambda copy: copy.revision or 0, default=None)
+
+    @property
+    def missing(self) -> str:
+        """Name the best copy if it is gone or unreadable, and otherwise return ""."""
+        best = self.recorded[0].name if self.recorded else ""
+        is_used = self.source is not None and short_name(self.source.name) == short_name(best)
+        return "" if is_used else best
+
+    def is_named(self, name: str) -> bool:
+        """Tell whether this is its name, or that of one of its copies, as on other machines."""
+        copies = [each.name for each in self.copies] + [each.name for each in self.recorded]
+        return name == self.name or name in map(short_name, copies)
+
+
+def events_of(
+    recorded: Sequence[GivenUpCopy],
+    pending: Sequence[GivenUpCopy],
+    kept: Sequence[KeptCopy],
+    present_id: str,
+) -> list[UndoEvent]:
+    """Return the events, the newest first.
+
+    `pending` are the copies of an interrupted change, `kept` all that were found, and `present_id`
+    is the ID of the cluster if that is known.
+    """
+    by_name: dict[str, list[GivenUpCopy]] = {}
+    for copy in (*recorded, *pending):
+        by_name.setdefault(copy.event, []).append(copy)
+    events = [
+        recorded_event(name, copies, kept, is_open=any(each in pending for each in copies))
+        for name, copies in by_name.items()
+    ]
+    others = [copy for copy in kept if copy.is_set_aside and not is_part_of_any(copy, events)]
+    events += unrecorded_events(others, events, present_id)
+    return sorted(events, key=lambda event: event.time, reverse=True)
+
+
+def recorded_event(
+    name: str, recorded: Sequence[GivenUpCopy], kept: Sequence[KeptCopy], *, is_open: bool
+) -> UndoEvent:
+    """Join the record of one event with those of its copies that were found."""
+    ranked = sorted(recorded, key=lambda each: (short_name(each.name) == name, each.rank))[::-1]
+    best, found = ranked[0], {short_name(copy.name): copy for copy in kept}
+    copies = [found[key] for each in ranked if (key := short_name(each.name)) in found]
+    for copy in kept:  # a recovery saves a side that it gives up on this machine too
+        is_of_side = not copy.member and posixpath.basename(copy.path).startswith(best.side)
+        if is_of_side and copy.revision == best.revision and copy not in copies:
+            copies.append(copy)
+    assert best.noted_at is not None
+    kind, command = EventKind.REPLACED, best.command or "restore or repair"
+    return UndoEvent(name, kind, best.noted_at, command, tuple(copies), tuple(ranked), is_open)
+
+
+def is_part_of_any(copy: KeptCopy, events: Iterable[UndoEvent]) -> bool:
+    """Tell whether a copy belongs to a recorded event. The record leaves out empty ones."""
+    for event in events:
+        is_during = copy.time is not None and abs(copy.time - event.time) < ONE_CHANGE
+        is_other_member = all(each.member != copy.member for each in event.recorded)
+        if copy in event.copies or (is_during and is_other_member and (copy.revision or 1) == 1):
+            return True
+    return False
+
+
+def unrecorded_events(
+    copies: Sequence[KeptCopy], recorded: Sequence[UndoEvent], present_id: str
+) -> list[UndoEvent]:
+    """Group copies of different members that were set aside together.
+
+    Only the last group with a former cluster ID has ended that cluster. The others are rejoins.
+    """
+    groups: list[list[KeptCopy]] = []
+    for copy in sorted(copies, key=time_of, reverse=True):
+        if groups and belongs_to(copy, groups[-1]):
+            groups[-1].append(copy)
+        else:
+            groups.append([copy])
+    ended = {present_id, *(event.recorded[0].cluster_id for event in recorded)}
+    events = []
+    for group in groups:
+        ranked = sorted(group, key=lambda copy: (not copy.problem, copy.revision or 0))[::-1]
+        best = ranked[0]
+        is_replaced = (best.revision or 1) > 1 and best.cluster_id not in ended
+        kind = EventKind.REPLACED if is_replaced else EventKind.REJOINED
+        ended.add(best.cluster_id)
+        command = best.command or "restore or repair"
+        events.append(UndoEvent(short_name(best.name), kind, time_of(best), command, tuple(ranked)))
+    return events
+
+
+def belongs_to(copy: KeptCopy, group: Sequence[KeptCopy]) -> bool:
+    """Tell whether one change may have set this copy aside together with the later ones."""
+    is_close = time_of(group[-1]) - time_of(copy) < ONE_CHANGE
+    has_member = any(each.member == copy.member for each in group)
+    ids = {each.cluster_id for each in (*group, copy) if (each.revision or 1) > 1}
+    return is_close and not has_member and len(ids) < 2 and copy.reason == group[-1].reason
+
+
+def corrections_of(old_files: Iterable[KeptCopy]) -> list[UndoEvent]:
+    """Return an event for each time at which a repair has kept old files of members."""
+    by_time: dict[datetime, list[KeptCopy]] = {}
+    for file in old_files:
+        by_time.setdefault(time_of(file), []).append(file)
+    return [
+        UndoEvent(short_name(files[0].name), EventKind.CORRECTED, time, "repair", tuple(files))
+        for time, files in by_time.items()
+    ]
+
+
+def time_of(copy: KeptCopy) -> datetime:
+    """Return when a copy was set aside. Those that etcdpilot has renamed have that in the name."""
+    assert copy.time is not None
+    return copy.time

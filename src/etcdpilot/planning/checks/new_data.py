@@ -1,0 +1,117 @@
+"""Checks the data with which a cluster begins anew. Restores and rebuilds in place share this list.
+
+A check that depends only on the snapshot and on the new members belongs in `CHECKS`, so that each
+platform gets it. A platform can leave one out only by name, and with a reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Literal
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.state.restore_record import MiB, Programs, RestoreSource
+
+DataCheck = Literal["release", "peer URLs", "clients", "quota"]
+
+
+@dataclass(frozen=True, slots=True)
+class NewMember:
+    """Describes a member that begins with the new data."""
+
+    name: str
+    host: str
+    peer_urls: tuple[str, ...]
+    quota: int  # in bytes; 0 or less if it has none
+
+
+@dataclass(frozen=True, slots=True)
+class NewData:
+    """Holds the snapshot of a restore or a rebuild, and what is known of those who get it."""
+
+    source: RestoreSource
+    members: tuple[NewMember, ...]
+    release: tuple[int, int] | None  # the minor release of the members, if that is known
+    other_release: str  # says how to give the members a newer release
+    clients: Programs  # that the user must stop and start
+
+
+def newer_release(new: NewData) -> Iterator[Refusal]:
+    """Refuse a snapshot of a newer minor release. It passes if either release is unknown."""
+    if not (new.source.etcd and new.release):
+        return
+    written = Version.parse(new.source.etcd).line
+    if written > new.release:
+        theirs, ours = (f"{major}.{minor}" for major, minor in (written, new.release))
+        yield Refusal(
+            f"{new.source.name} was written by etcd {theirs}, but the members have {ours}.",
+            "An older etcd cannot start with data of a newer one, or it reads the data wrongly.",
+            f"Take an older backup. {new.other_release.format(theirs)}",
+            "I19",
+        )
+
+
+def unreachable_peers(new: NewData) -> Iterator[Refusal]:
+    """Refuse a peer URL that occurs twice, and only loopback URLs for members on several hosts."""
+    everyone = [url for member in new.members for url in member.peer_urls]
+    has_several_hosts = len({member.host for member in new.members}) > 1
+    for member in new.members:
+        urls = member.peer_urls
+        is_local = has_several_hosts and all(each.is_loopback for each in urls_in(*urls))
+        if is_local or any(everyone.count(url) > 1 for url in urls):
+            yield Refusal(
+                f"The other members would not reach {member.name} at {', '.join(urls)}.",
+                "",
+                "Give it the address of its host in `initial-advertise-peer-urls` and `listen-peer-urls`, "
+                "and run this again. If it does not belong to this cluster, leave its host out.",
+                "REF-012",
+            )
+
+
+def unprepared_clients(new: NewData) -> Iterator[Advice]:
+    """Say how to prepare Kubernetes and Patroni, if they keep their state in this cluster."""
+    if lines := new.clients.before_restore:
+        yield Remedy(
+            "These clients keep their state in this cluster. Prepare them before you go on.",
+            Remedy(*lines).indented("    "),
+        )
+
+
+def small_quota(new: NewData) -> Iterator[Advice]:
+    """Warn if the snapshot nearly fills the quota of a member."""
+    size = new.source.size
+    for member in new.members:
+        if 0 < member.quota < size * 1.25:
+            yield (
+                f"{new.source.name} has {size // MiB} MiB, and the quota of {member.name} is "
+                f"{member.quota // MiB} MiB: raise quota-backend-bytes if the members raise NOSPACE"
+            )
+            return
+
+
+CHECKS: Mapping[DataCheck, Callable[[NewData], Iterable[Refusal | Advice]]] = {
+    "release": newer_release,
+    "peer URLs": unreachable_peers,
+    "clients": unprepared_clients,
+    "quota": small_quota,
+}
+
+
+def check_new_data(new: NewData, without: Iterable[str]) -> tuple[list[Refusal], list[Advice]]:
+    """Run all checks but those named in `without`. Return the refusals, and the warnings."""
+    refusals: list[Refusal] = []
+    warnings: list[Advice] = []
+    skipped = set(without)
+    for name, check in CHECKS.items():
+        if name in skipped:
+            continue
+        for result in check(new):
+            if isinstance(result, Refusal):
+                refusals.append(result)
+            else:
+                warnings.append(result)
+    return refusals, warnings

@@ -1,0 +1,160 @@
+"""Reads and changes the data files of all members of a rebuild. Each function can be repeated."""
+
+import secrets
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.file_stamps import are_same
+from etcdpilot.hosts.member_data import CLEAR, MemberData, SwapState, new_stamp
+from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
+from etcdpilot.libs.salvage.new_member import raft_files, write_database
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.disk_room import Filling, RoomDemand
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.state.rebuild_record import RebuildRecord
+from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.workflows.change.room import RoomRequest, room_refusals
+
+Members = Mapping[str, MemberData]
+States = Mapping[str, SwapState]
+
+
+@dataclass(frozen=True)
+class NewCluster:
+    """Describes the cluster that a rebuild founds: its snapshot, its revision and its members."""
+
+    snapshot: Path
+    database: Path  # a temporary place for the one that is made of it
+    revision: int
+    peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
+    former_ids: tuple[str, ...] = ()  # by which old members are recognised if they return
+    left_out: tuple[tuple[str, str], ...] = ()  # their names and client URLs, for the same reason
+
+
+async def look(members: Members) -> dict[str, SwapState]:
+    """Read which data files each member has, and how far a rebuild has got."""
+    states = await gather_all(*(member.look() for member in members.values()))
+    return dict(zip(members, states, strict=True))
+
+
+def unfinished_stamp(states: States) -> str:
+    """Return the stamp of the newest rebuild that has begun on any member, or an empty text."""
+    return max((state.stamp for state in states.values() if state.has_begun), default="")
+
+
+def with_stamp(states: States, stamp: str) -> dict[str, SwapState]:
+    """Return the states of the members that have the new files of this rebuild."""
+    return {name: state for name, state in states.items() if stamp and state.stamp == stamp}
+
+
+def are_unchanged(before: States, after: States) -> bool:
+    """Tell whether the stamps of the files prove that no member's data has changed."""
+    is_proven = all(are_same(state.listed, after[name].listed) for name, state in before.items())
+    return is_proven and before == after
+
+
+async def run_on(members: Members, names: Iterable[str], doing: str, script: str) -> None:
+    """Run a shell script beside the data of these members at once. `doing` words its errors."""
+    await gather_all(*(members[name].run(doing, script) for name in names))
+
+
+async def clear(members: Members, states: States) -> None:
+    """Remove a rebuild's temporary files, first from the members on which it has begun.
+
+    If only those members kept theirs, the next run would finish it without the others.
+    """
+    begun = [name for name, state in states.items() if state.has_begun]
+    await run_on(members, begun, "cleaning", CLEAR)
+    await run_on(members, (name for name in states if name not in begun), "cleaning", CLEAR)
+
+
+@dataclass(frozen=True)
+class Disks:
+    """Checks the room beside the members' data. The other fields word the advice."""
+
+    members: Members
+    backup: str
+    prune: Command
+
+    async def require_room_for(self, new: NewCluster) -> None:
+        """Raise Refused unless the new database fits. Without history, it may be smaller."""
+        try:
+            await self.require_room(new.snapshot)
+        except Refused:
+            try:
+                with writing(new.database):
+                    write_database(new.snapshot, new.database, (), new.revision)
+                await self.require_room(new.database)
+            finally:
+                new.database.unlink(missing_ok=True)
+
+    async def require_room(self, database: Path) -> None:
+        """Raise Refused unless each member's disk has room for a file of this size."""
+        size = database.stat().st_size
+        requests = [
+            RoomRequest(member.run_script, member.place, RoomDemand(name, Filling.SWAP, size))
+            for name, member in self.members.items()
+        ]
+        if refusals := await room_refusals(requests, self.backup, self.prune):
+            raise refusals[0].error
+
+
+async def keep_deleted_files(members: Members, kept: list[tuple[str, str]]) -> None:
+    """Copy the deleted data files that members still have open, before their stop frees them.
+
+    Add the host and the path of each copy to `kept`. Raise HostFailed if a member cannot be
+    checked, or has exited meanwhile. One without a source of logs is skipped.
+    """
+
+    async def rescue(member: MemberData) -> None:
+        """Do that for one member."""
+        name = member.place.name
+        evidence = await examine(member.run_script, member.place, with_data=False)
+        if isinstance(evidence.log, Unknown) and not evidence.is_examined:
+            what = f"It could not be checked whether {name} runs on deleted files."
+            remedy = "Its stop would free them. Run this again."
+            raise HostFailed(name, what, why=f"{evidence.log.why}.", remedy=remedy)
+        if evidence.open_database:
+            pid = int(evidence.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
+            path = await member.keep_open_files(pid)
+            if not path:
+                what = f"{name} has exited, so its deleted files are gone."
+                remedy = "No member was stopped. Run this again to go on without these files."
+                raise HostFailed(name, what, remedy=remedy)
+            kept.append((member.place.host, path))
+
+    with_logs = (member for member in members.values() if member.place.log != LogSource())
+    await gather_all(*map(rescue, with_logs))
+
+
+async def stage(new: NewCluster, disks: Disks, states: States) -> str:
+    """Write the new database and WALs beside each member's old data, and return their stamp.
+
+    The cluster and its members get new IDs, which keep members with old data out.
+    """
+    token, stamp = secrets.token_hex(), new_stamp()
+    founders = [
+        StoredMember(member_id(urls, token), name, urls, (), False)
+        for name, urls in new.peer_urls.items()
+    ]
+    new_id = as_hex(cluster_id(member.id for member in founders))
+    record = RebuildRecord(new_id, new.former_ids, dict(new.left_out), new.revision)
+    shared = {"written": f"{new_id} {new.revision}".encode(), "record": record.content}
+    with writing(new.database):
+        write_database(new.snapshot, new.database, founders, new.revision)
+    await clear(disks.members, states)
+    await disks.require_room(
+        new.database
+    )  # the data, or the disks, may have changed since the plan
+    uploads = []
+    for founder in founders:
+        files = raft_files(founder, founders) | {"id": b"%x" % founder.id, **shared}
+        uploads.append(disks.members[founder.name].stage(new.database, files, stamp))
+    await gather_all(*uploads)
+    return stamp

@@ -1,0 +1,136 @@
+"""Works out the members, the revision and the record of the cluster that a rebuild founds."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
+from etcdpilot.model.etcd.space import quota_in
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.embedded_etcd import Embedded
+from etcdpilot.model.state.rebuild_record import rebuild_record_of
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.planning.checks.new_data import NewData, NewMember
+from etcdpilot.workflows.members.correction_plans import fit_of
+from etcdpilot.workflows.repair.rebuild.files import NewCluster
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.site import PeerUrls, RebuildSite
+
+AGAIN = Command("repair", again=True)
+OTHER_RELEASE = (
+    "Or install etcd {}, and try one start, so that its log shows it. "
+    "With --data-dir, name an empty directory for that release."
+)
+UrlsByName = Mapping[str, tuple[str, ...]]
+
+
+def new_members(
+    site: RebuildSite, survivors: ForeignSurvivors, best: str, source: RestoreSource
+) -> tuple[UrlsByName, tuple[str, ...]]:
+    """Return the peer URLs of each new member, the `best` one first, and name who is left out.
+
+    The member list of a backup is read only if there is no other list and no options: it may be of
+    another cluster. Raise Refused if nothing shows a member's URL.
+    """
+    members = site.members
+    stored = survivors.member_list(best)
+    if not stored and not any(member.place.where for member in members.values()):
+        with BoltFile.open(Path(source.path)) as database:
+            stored = read_tables(database).members
+    unlisted = () if stored else site.other_founders()
+    peer_urls = {}
+    for name in sorted(members, key=lambda each: each != best):
+        is_alone = len(members) == 1 or (name == best and len(stored) == 1)
+        entry = survivors.entry_of(members[name], stored, is_alone=is_alone)
+        if entry is None and not members[name].place.where:
+            commands = (AGAIN.option("--member", each.name) for each in stored)
+            remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *commands)
+            raise Refused("The data does not show its peer URL.", remedy=remedy, code="REF-001")
+        peer_urls[name] = peer_urls_of(name, entry, site)
+        stored = tuple(each for each in stored if each != entry)
+    return peer_urls, unlisted or tuple(each.name or f"{each.id:x}" for each in stored)
+
+
+def peer_urls_of(name: str, entry: StoredMember | None, site: RebuildSite) -> tuple[str, ...]:
+    """Choose between the peer URLs in a member's options, and those of its `entry` in the data.
+
+    Its host may have a new address. But etcd ignores that option after its first start, so the
+    option may also have been wrong all along.
+    """
+    own, installed = site.members[name].place.peer_urls, site.installed.get(name)
+    if entry is None or site.rules.peer_urls is PeerUrls.OPTIONS:
+        return own
+    has_option = installed and "initial-advertise-peer-urls" in installed.options
+    if installed and has_option and site.rules.peer_urls is PeerUrls.LISTENING:
+        return max(own, entry.peer_urls, key=partial(fit_of, installed))
+    return entry.peer_urls
+
+
+def first_revision(survivors: ForeignSurvivors, source: RestoreSource, *, has_loss: bool) -> int:
+    """Return a revision above all that clients may have seen, also if no copy has that one."""
+    copies = (*survivors.usable, *survivors.backups)
+    revisions = [source.revision, *(copy.source.revision for copy in copies)]
+    if has_loss:
+        revisions.append(revision_by_clock(datetime.now(UTC)))
+    return max(revisions) + BUMP
+
+
+def with_former_members(
+    new: NewCluster,
+    site: RebuildSite,
+    survivors: ForeignSurvivors,
+    left_out: tuple[str, ...],
+    stored: tuple[StoredMember, ...],
+) -> NewCluster:
+    """Add the IDs of the old clusters, and the left-out members. Earlier rebuilds count too."""
+    former = {report.cluster_id for _, report in survivors.reports.values()}
+    former.update(copy.cluster_id for copy in site.answering)
+    urls = {each.name: each.client_urls[0] for each in stored if each.client_urls}
+    missing = {name: urls.get(name, "") for name in left_out}
+    for record in filter(None, map(rebuild_record_of, site.installed.values())):
+        former.update(record.former_ids)
+        missing = record.left_out | missing
+    return replace(new, former_ids=tuple(sorted(former - {""})), left_out=tuple(missing.items()))
+
+
+def new_data(
+    site: RebuildSite,
+    survivors: ForeignSurvivors,
+    source: RestoreSource,
+    peer_urls: UrlsByName,
+    *,
+    has_backup: bool,
+) -> NewData:
+    """Describe the new data for the checks. Without a backup, the members have written it."""
+    members = []
+    for name, urls in peer_urls.items():
+        place = site.members[name].place
+        members.append(NewMember(name, place.host, urls, quota_in(place.options)))
+    is_embedded = any(isinstance(each.manager, Embedded) for each in site.installed.values())
+    clients = source.programs
+    if is_embedded or site.control_planes.names:  # their API servers stop and start with etcd
+        clients = replace(clients, kubernetes=False)
+    release = known_release(site, survivors) if has_backup else None
+    return NewData(source, tuple(members), release, OTHER_RELEASE, clients)
+
+
+def known_release(site: RebuildSite, survivors: ForeignSurvivors) -> tuple[int, int] | None:
+    """Return the newest minor release that the members' data, logs or answers show, or None.
+
+    A new cluster has the version 3.0 until its members agree, so that one says nothing.
+    """
+    versions = [report.version for _, report in survivors.reports.values()]
+    versions += (each.log.value.version for each in site.examined if isinstance(each.log, Known))
+    if site.evidence:
+        versions += (status.version for status in statuses_of(site.evidence).values())
+    minors = [int(each) for each in re.findall(r"\b3\.([1-9]\d*)", " ".join(versions))]
+    return (3, max(minors)) if minors else None

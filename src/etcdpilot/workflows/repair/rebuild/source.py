@@ -1,0 +1,392 @@
+"""Reads the data for a rebuild in place, decides on its source, checks that, and asks."""
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.save import save_to_store
+from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.hosts.data_mirror import DataMirror
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.losses import LossReport
+from etcdpilot.model.lost_writes import Loss
+from etcdpilot.model.next_step import (
+    ACCEPT_LOSS,
+    NO_SAFE_REJOIN,
+    REBUILD,
+    STOPS_CLUSTER,
+    Option,
+    Question,
+    Repair,
+    Topic,
+)
+from etcdpilot.model.reports.clearance import Clearance, accepts, open_topic
+from etcdpilot.model.reports.copies import as_shown
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restore_record import Programs, RestoreSource
+from etcdpilot.model.steps.step_facts import DataEffect
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.restore_source import Terms, verify_source
+from etcdpilot.planning.checks.new_data import check_new_data
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide
+from etcdpilot.workflows.backup.losses import (
+    add_survivors,
+    loss_by_decision,
+    offering_kept_copies,
+    with_kept_losses,
+)
+from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.repair.going_back import must_go_back
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild.data_in_use import require_data_in_use
+from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
+from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
+from etcdpilot.workflows.repair.rebuild.new_cluster import (
+    AGAIN,
+    first_revision,
+    new_data,
+    new_members,
+    with_former_members,
+)
+from etcdpilot.workflows.repair.rebuild.site import RebuildSite
+
+DELETE_HISTORY = ("--delete-history",)
+
+
+@dataclass(frozen=True)
+class Choice:
+    """Holds what was read, and the new cluster to which the user has consented."""
+
+    survivors: ForeignSurvivors
+    new: NewCluster
+    left_out: tuple[str, ...]
+    stored: tuple[StoredMember, ...]  # the member list of the best data
+    clients: Programs  # that the user must stop and start
+
+
+@dataclass
+class Chooser:
+    """Chooses the data of one rebuild: before the stop, and again if it has changed by then.
+
+    It remembers what was read, shown and answered, so that the second time costs little.
+    """
+
+    site: RebuildSite
+    run: RepairRun
+    repair: Repair
+    work: Path
+    stack: AsyncExitStack
+    left_out: LeftOutWatch
+    has_stopped: bool = False
+    decision: SourceDecision = field(default_factory=SourceDecision)
+    shown: list[str] = field(default_factory=list)
+    answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
+    accepted: tuple[Loss, ...] = ()  # by those answers
+    backup: BackupInput | None = None
+    readings: dict[str, EarlierReading] = field(default_factory=dict)
+    mirrors: dict[str, DataMirror] = field(default_factory=dict)
+    snapshots: dict[str, Path] = field(default_factory=dict)
+
+    async def choose(self) -> Choice | None:
+        """Read, decide, check and ask. Return None if no rebuild is needed any more."""
+        site = self.site
+        if not self.has_stopped:
+            await require_data_in_use(site)
+        survivors = await self.read()
+        if not (self.has_stopped or await site.is_needed(survivors)):
+            return None
+
+        source = await self.source_from(survivors)
+        best = self.decision.member.name if self.decision.member else ""
+        stored = survivors.member_list(best)
+        peer_urls, left_out = new_members(site, survivors, best, source)
+        revision = first_revision(survivors, source, has_loss=bool(self.decision.lost))
+        new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls)
+        new = with_former_members(new, site, survivors, left_out, stored)
+
+        data = new_data(site, survivors, source, peer_urls, has_backup=bool(self.run.backup))
+        refusals, warnings = check_new_data(data, site.rules.without)
+        if refusals:
+            raise refusals[0].error
+        self.run.show_loss(survivors.loss)
+        for warning in (*warnings, await self.left_out.require_lost(left_out, stored)):
+            if warning:
+                self.run.user.tell(warning)
+        if not self.has_stopped and "room" not in site.rules.without:
+            await self.disks.require_room_for(new)
+
+        self.ask(
+            f"{listed(tuple(survivors.members))} will be rebuilt from {source.name} at revision {source.revision}. "
+            "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
+            self.consent_needed(survivors, left_out),
+            survivors.loss,
+        )
+        return Choice(survivors, new, left_out, stored, data.clients)
+
+    @property
+    def disks(self) -> Disks:
+        """Return the check of the room beside the members' data."""
+        return Disks(self.site.members, self.run.backup or "", self.site.prune)
+
+    @property
+    def clearance(self) -> Clearance:
+        """Return what the rebuild loses and what the user has allowed, for the gate to compare.
+
+        A rebuild that only has to be finished has no loss.
+        """
+        by_option = ACCEPT_LOSS in (*self.run.options, *self.repair.options) or self.run.dry_run
+        shown = None if by_option else self.accepted
+        consent = replace(self.repair.consent, accepts_loss=True, shown_loss=shown)
+        return Clearance(DataEffect.ABANDONS, self.decision.loss, consent)
+
+    def begin_stop(self) -> None:
+        """Note that the members stop now, and begin to watch for left-out members that return.
+
+        So the timeout of a host that is off passes while the members stop and get their files.
+        """
+        self.has_stopped = True
+        self.left_out.begin()
+
+    def discard_mirrors(self) -> None:
+        """Delete the local copies of the members' files, once they are read for the last time."""
+        for mirror in self.mirrors.values():
+            mirror.discard()
+
+    # Read.
+
+    async def read(self) -> ForeignSurvivors:
+        """Read the data of all members and the user's backup, and return what can be salvaged.
+
+        Unchanged files are fetched and read only once. Raise HostFailed if the files of any member
+        cannot be copied.
+        """
+        run, site, members = self.run, self.site, {}
+        for number, (name, member) in enumerate(site.members.items()):
+            mirror = self.mirrors.setdefault(name, DataMirror(self.work / f"mirror-{number}"))
+            members[name] = replace(member, mirror=mirror)
+            evidence = next((each for each in site.examined if each.location == member.place), None)
+            reading = self.readings.setdefault(name, EarlierReading(evidence))
+            if self.has_stopped:
+                reading.forget_process()
+        serving = [copy.name for copy in site.answering]
+        survivors = ForeignSurvivors(members, self.work, serving, self.snapshot_of)
+        options = (*run.options, *self.repair.options)
+        survivors.named = next((str(each[1]) for each in options if each[0] == "--member"), None)
+        if run.backup and self.backup is None:  # only once: its pod may be stopped later
+            self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
+        survivors.base, survivors.earlier = self.backup, self.readings
+        async for doing in survivors.gather():
+            run.user.tell(Remedy(doing), "… ")
+        for error in survivors.uncopied.values():
+            raise error
+        for index, survivor in enumerate(survivors.usable):
+            runs = survivor.running or survivor.name in site.running
+            survivors.usable[index] = replace(survivor, running=runs)
+        return survivors
+
+    async def snapshot_of(self, name: str) -> Path:
+        """Take a snapshot from a running member. After its stop, return the last one."""
+        assert self.site.config is not None
+        if not self.has_stopped:
+            store = DirectoryStore(folder := self.work / "snapshots" / name)
+            async with open_members(self.site.config) as (_, connection):
+                if name not in connection.endpoints:
+                    raise ClusterFailed(f"{name} is not in the member list.")
+                saved = await save_to_store(connection, name, "etcd", store, SystemClock())
+            self.snapshots[name] = folder / saved.manifest.snapshot_name
+        if name not in self.snapshots:
+            raise ClusterFailed(f"{name} is stopped.")
+        return self.snapshots[name]
+
+    # Decide.
+
+    async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
+        """Decide which copy the cluster is rebuilt from, show the copies, and return its snapshot.
+
+        Ask first if the members have separate histories. Raise Refused if there is no data at all.
+        """
+        served = {copy.name: copy.revision or 0 for copy in self.site.answering}
+        candidates = replace(survivors.candidates(), served=served)
+        decision = decide(candidates, self.wish(survivors))
+        if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
+            choice = SourceDecision(rivals=decision.rivals or tuple(survivors.usable))
+            survivors.loss = await self.loss_report(survivors, choice)
+            self.ask_history(survivors)
+            decision = decide(candidates, self.wish(survivors))
+        survivors.keep_only(decision)
+        survivors.given_up = {}  # their data is set aside where it is
+        file = survivors.base
+        if decision.takes_file and file:
+            terms = Terms(manifest=file.manifest, without_checksum=True)
+            source = await verify_source(file.path, file.name, terms, survivors.floor)
+            decision = decision.with_file(source)
+            if must_go_back(self.run):  # each write until the stop would make it a new question
+                decision = replace(decision, lost=decision.lost[:1])
+        is_new_loss = decision.loss.writes != self.decision.loss.writes
+        self.decision = decision
+        if is_new_loss or not self.shown or decision.source is None:
+            survivors.loss = await self.loss_report(survivors, decision)
+            self.decision = with_kept_losses(decision, survivors.loss)
+            self.run.user.show_copies(survivors, None if decision.takes_file else decision.chosen)
+        if decision.source is None:
+            remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
+            refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
+            assert survivors.loss is not None
+            raise offering_kept_copies(refusal, survivors.loss)
+        return decision.source
+
+    def wish(self, survivors: ForeignSurvivors) -> SourceWish:
+        """Return what the user has said about the source: the member to keep, or a snapshot.
+
+        With --data-dir, or if it names the only member, --member is no choice of a source: it only
+        says which member the data belongs to.
+        """
+        keeps, named = self.repair.consent.keeps, survivors.named
+        if self.site.rules.is_one_directory or [*survivors.members] == [named]:
+            named = None
+        written = [survivor for survivor in survivors.usable if not survivor.copy.has_no_write]
+        return SourceWish(
+            named,
+            keeps if named in keeps else (),
+            is_split=len(written) > 1 and bool(keeps),
+            file=survivors.base.name if survivors.base else "",
+            prefers_file=self.site.rules.is_one_directory,
+            insists=must_go_back(self.run),
+        )
+
+    async def loss_report(
+        self, survivors: ForeignSurvivors, decision: SourceDecision
+    ) -> LossReport:
+        """Return the report of all copies of the data, and of what this decision would lose."""
+        members, sites = self.site.members, []
+        for name, member in members.items():
+            beside = (
+                each.place.data for each in members.values() if each.place.host == member.place.host
+            )
+            sites.append(CopySite.at(member.run_script, replace(member.place, name=name), beside))
+        survey = LossSurvey(datetime.now(UTC), sites)
+        await add_survivors(survey, survivors)
+        if not self.has_stopped:
+            # Members that answer may have a quorum only if they are apart, or if all is well.
+            may_serve = bool(decision.rivals or decision.given_up) or must_go_back(self.run)
+            may_serve |= self.repair.stops_quorum
+            for name in survey.copies.keys() & set(self.site.running):
+                survey.add(replace(survey.copies[name], accepts_writes=may_serve))
+        await survey.add_kept(None)
+        if self.site.rules.is_one_directory:
+            survey.refer_by_paths()
+        loss = await loss_by_decision(survey, survivors, decision, way_to_rebuild)
+        is_limited = self.repair.consent.shown is not None and not decision.rivals
+        return replace(loss, asks_again=is_limited)
+
+    def ask_history(self, survivors: ForeignSurvivors) -> None:
+        """Show the members' diverged data, and ask whose is kept. The answer becomes this repair.
+
+        Only members with writes are offered, unless none has any. The answer covers the writes of
+        the others that were shown.
+        """
+        self.run.user.show_copies(survivors, None)
+        written = [survivor.copy for survivor in survivors.usable if not survivor.copy.has_no_write]
+        cause, shown = self.repair.cause, tuple(map(as_shown, written))
+        choices = written or [survivor.copy for survivor in survivors.usable]
+        answers = []
+        for copy in choices:
+            remedy, options = (
+                Remedy(f"To keep the data of {copy.name}:"),
+                (("--member", copy.name),),
+            )
+            consent = Consent((copy.name,), shown)
+            answers.append(Repair(cause, remedy, options=options, consent=consent))
+        text = "The members have separate histories. Whose data is kept?"
+        self.repair = self.run.answer(
+            Question(
+                cause, Topic.HISTORY, text, tuple(answers), code="CLU-002", loss=survivors.loss
+            )
+        )
+        survivors.named = self.repair.consent.keeps[0]
+
+    # Ask.
+
+    def consent_needed(
+        self, survivors: ForeignSurvivors, left_out: tuple[str, ...]
+    ) -> dict[Option, str]:
+        """Return the options that this rebuild needs, each with a sentence about what it loses.
+
+        Left-out members need --lost, or --rebuild with --data-dir. Several members need --rebuild,
+        and known lost writes --accept-data-loss. Every rebuild drops the old revisions, but
+        --delete-history is needed only for sound data and without any other reason, where the user
+        would not expect that.
+        """
+        run, rules = self.run, self.site.rules
+        needs: dict[Option, str] = {}
+        for name in left_out:
+            option = REBUILD if rules.is_one_directory else ("--lost", name)
+            needs[option] = (
+                f"The new cluster leaves out {listed(left_out)}. Writes that only they have are "
+                "lost, and they must be stopped, and rejoin. If they can be started again, do that instead."
+            )
+        if self.repair.stops_quorum:
+            needs[REBUILD] = f"{NO_SAFE_REJOIN} {STOPS_CLUSTER}"
+        elif len(survivors.members) > 1 or rules.always_needs_option:
+            needs[REBUILD] = "This makes a new cluster."
+            if len(survivors.members) > 1 and not must_go_back(run):
+                needs[REBUILD] += " Writes that were only on the lost disks are gone."
+        has_reason = needs or self.decision.lost or survivors.damage
+        if not (has_reason or run.backup or REBUILD in run.options):
+            needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
+        if dropped := self.decision.loss.sentences:
+            needs[ACCEPT_LOSS] = " ".join(dropped)
+            if run.backup and rules.always_needs_option:  # who accepts that expects a new cluster
+                del needs[REBUILD]
+        return needs
+
+    def ask(self, plan: str, needs: dict[Option, str], loss: LossReport | None) -> None:
+        """Show the plan and its losses, and ask for the consent that the options have not given.
+
+        Ask once, and again only if the data of the stopped members shows another loss.
+        """
+        for line in (plan, *needs.values()):
+            if line not in self.shown:
+                self.shown.append(line)
+                self.run.user.tell(Remedy(line))
+        given, clearance = [*self.run.options, *self.repair.options, *self.answered], self.clearance
+        if not accepts(clearance.consent, clearance.loss.writes):
+            given = [option for option in given if option != ACCEPT_LOSS]
+        is_answer = self.repair.options or self.repair.consent.keeps
+        if is_answer and not (self.repair.consent.is_presumed or self.repair.stops_quorum):
+            given.append(REBUILD)  # that answer was about a rebuild
+        missing = tuple(each for each in needs if each not in given)
+        if missing and not self.run.dry_run:
+            answer = Repair(self.repair.cause, Remedy("Rebuild it:"), options=missing)
+            topic = Topic.DATA_LOSS if self.site.rules.always_needs_option else Topic.CONSENT
+            question = Question(answer.cause, topic, "This needs your consent.", (answer,))
+            if ACCEPT_LOSS in missing:
+                question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")
+            self.run.answer(replace(question, loss=loss))
+            self.answered += missing
+            self.accepted = self.decision.loss.writes
+
+
+@asynccontextmanager
+async def choosing(site: RebuildSite, run: RepairRun, repair: Repair) -> AsyncIterator[Chooser]:
+    """Provide the chooser of one rebuild, and delete what it has read afterwards."""
+    async with AsyncExitStack() as stack:
+        work, watch = stack.enter_context(scratch_folder()), LeftOutWatch(site)
+        stack.push_async_callback(watch.close)
+        yield Chooser(site, run, repair, work, stack, watch)
+
+
+def way_to_rebuild(kept_copy: str) -> Command:
+    """Return the `repair` command that rebuilds the cluster from this kept copy."""
+    return AGAIN.plus("--rebuild --backup {}", kept_copy)
