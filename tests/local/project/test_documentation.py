@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -30,7 +29,6 @@ from tests.support.command_blocks import (
     type_blocks,
     type_page,
 )
-from tests.support.way_back import printed_way_back
 
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 
@@ -61,20 +59,16 @@ def comparable_lines(output: str) -> set[str]:
     """Without what differs from run to run: times, numbers, IDs, the leader, the width of columns,
     and the marks of lines that a page leaves out."""
     output = re.sub(r"\d{8}T[\d.]+Z|\b\d+ (s|min)\b", "TIME", output)
+    output = re.sub(r"\b[0-9a-f]{6}\b", "N", output)  # the name of an event may have no digit
     output = re.sub(r"\b[0-9a-f]*[0-9][0-9a-f]*\b", "N", output).replace(" leader ", " follower ")
     return {" ".join(line.split()) for line in output.splitlines()} - {"", "…"}
 
 
 def test_the_tutorial_works_without_hosts_and_shows_real_output(folder: Folder) -> None:
-    """Before the last of these steps, the reader copies the undo command from the screen."""
     steps = sections_of(ROOT / "docs/start/tutorial.md")
     del steps[TUTORIAL_ON_HOSTS]
     text = "".join(steps.values())
-    *until_the_mistake, last_step = blocks_in(text)
-    environment = with_etcdpilot(folder)
-    shown = type_blocks(until_the_mistake, folder.path, environment, cluster="dev")
-    undo = shlex.join(["etcdpilot", *printed_way_back(shown).restore])
-    shown += type_blocks([undo, last_step], folder.path, environment, cluster="dev")
+    shown = type_blocks(blocks_in(text), folder.path, with_etcdpilot(folder), cluster="dev")
     printed = comparable_lines("".join(blocks_in(text, "text")))
     real = comparable_lines(shown.replace(str(folder.path), "/home/ops"))
     assert printed and printed - real == set(), shown

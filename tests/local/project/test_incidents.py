@@ -4,8 +4,8 @@ docs/transcripts. `--rewrite` records them again. tests/hosts has the typo in a 
 from __future__ import annotations
 
 import asyncio
+import math
 import re
-import shlex
 import shutil
 
 import pytest
@@ -17,10 +17,9 @@ from lab.support.waits import until
 from tests.local.pki.certified_cluster import NAMES, Certified
 from tests.local.restoring import Restoring
 from tests.support.accepted_certificates import old_authorities
-from tests.support.stable_screens import height_of_doctor, replaced, stable
+from tests.support.stable_screens import height_of_doctor, stable, wrapped
 from tests.support.terminal_session import TerminalSession
 from tests.support.transcripts import compare_with_stored
-from tests.support.way_back import printed_way_back
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 ETCD = next((each for each in all_versions() if each.version == "3.6.16"), None)
@@ -30,6 +29,8 @@ if ETCD is None:
     )
 SHOP = {"/shop/name": "Corner Shop", "/shop/open": "yes"}
 ORDERS = {"/orders/1": "paid", "/orders/2": "new"}
+UNDO_LINE = re.compile(r"To undo this: (?P<command>etcdpilot undo (?P<name>\w+))")
+EVENT_NAMES = ("3b9d41", "7fcf87", "e32151")  # in place of the names of this run
 
 
 class Shop(Certified):
@@ -68,19 +69,16 @@ class Shop(Certified):
         for number, (client, peer) in enumerate(self.ports):
             usual |= {f":{client}": f":{2379 + 2 * number}", f":{peer}": f":{2380 + 2 * number}"}
         assert height_of_doctor(self.terminal.text, usual) <= 24
-        return stable(with_last_copy_chosen(self.terminal.text), usual)
+        events = [line["name"] for line in UNDO_LINE.finditer(self.terminal.text)]
+        usual |= dict(zip(events, EVENT_NAMES, strict=False))
+        text = re.sub(r"\d+ (s|min)(?= ago: )", "20 min", self.terminal.text)  # an event's age
+        return stable(text, usual)
 
 
-def with_last_copy_chosen(text: str) -> str:
-    """A way back names the copy of the member that led last. Let that always be etcd-2."""
-    for screen in re.split(r"(?m)^\$ ", text):
-        if chosen := re.search(r"They are kept in (\S+)", screen):
-            kept = re.findall(r"(?m)^    (etcd-\d): (\S+)$", screen)
-            copies = [f"{member}:{path}" for member, path in reversed(kept)]
-            as_listed = sorted(copies, key=lambda copy: copy != chosen[1])
-            renamed = dict(zip(as_listed, copies, strict=True))
-            text = replaced(text, renamed)
-    return text
+def height_of(screen: str) -> int:
+    """Count the rows that this output takes in a terminal of 80 columns."""
+    rows = (row for line in screen.splitlines() for row in wrapped(line, 80).split("\n"))
+    return sum(max(1, math.ceil(len(row) / 80)) for row in rows)
 
 
 @pytest.fixture
@@ -117,16 +115,19 @@ def test_a_lost_majority_and_the_undo_of_a_wrong_answer(shop, rewrite):
     terminal.type("etcdpilot repair", "y", "y")
     assert shop.keys() == SHOP | ORDERS
 
-    terminal.remark("A wrong answer: a colleague restores the backup, which lacks the orders.")
+    terminal.remark("This backup lacks the two orders that were written after it.")
     wrong = terminal.type("etcdpilot restore latest", "y")
     assert shop.keys() == SHOP
 
-    terminal.remark("The undo is the first command of the way back.")
-    terminal.type(f"etcdpilot {shlex.join(printed_way_back(wrong).restore)}", "y")
+    undone = terminal.type(UNDO_LINE.search(wrong)["command"], "y")
     terminal.type("etcdpilot kv get /orders/ --prefix")
 
     assert shop.keys() == SHOP | ORDERS and shop.states() == dict.fromkeys(NAMES, "voting")
     compare_with_stored("lost-majority", shop.transcript(), rewrite=rewrite)
+    assert "2 of 4 keys would be lost, and 0 changed:\n      /orders/: 2 keys lost." in wrong
+    assert "no key is lost or changed, and 2 would be added" in undone
+    assert height_of(wrong) <= 24, wrong
+    assert height_of(undone) <= 24, undone
 
 
 def test_a_full_database(shop, rewrite):
