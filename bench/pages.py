@@ -133,7 +133,7 @@ def comparison(row: Row | None) -> str:
     if row is None or row.value is None:
         return ""
     if not row.is_ratio:
-        return "the shorter one"
+        return "the one with the shorter pause"
     factor = round(max(row.value, 1 / row.value), 1)
     if factor == 1:
         return "they are equally fast"

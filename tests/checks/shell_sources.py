@@ -101,7 +101,7 @@ def sources_in(package: Path) -> list[Source]:
     """Parse the modules that may have or run a script."""
     texts = {file: file.read_text() for file in sorted(package.rglob("*.py"))}
     runners = {name for text in texts.values() for name in RUNNER.findall(text)}
-    signs = ("$", "/dev/null", ">&", "||", "&&", "#!/", "set -", '"-c"', "etcdpilot.hosts")
+    signs = ("$", "/dev/null", ">&", "||", "&&", "#!/", "set -", '"-c"', "etcdpilot.hosts", ".sh")
     signs += tuple(f"{before}{name}(" for name in runners for before in " .(")
     sources = []
     for file, text in texts.items():

@@ -181,6 +181,13 @@ def test_all_shell_code_is_part_of_a_checked_script(sources, scripts):
         pytest.fail("\n".join((advice, *places)), pytrace=False)
 
 
+def test_each_file_of_shell_code_is_part_of_a_checked_script(scripts):
+    everything, files = "".join(scripts), list(Path(etcdpilot.__file__).parent.rglob("*.sh"))
+    assert files
+    for file in files:
+        assert all(each in everything for each in re.split("@[A-Z_]+@", file.read_text())), file
+
+
 def test_each_disabled_finding_has_a_reason(scripts):
     directives = set(re.findall(r"# *shellcheck .*", "\n".join(scripts)))
     assert not [x for x in directives if not re.match(r"# shellcheck disable=SC\S+ # \S", x)]

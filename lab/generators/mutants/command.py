@@ -32,7 +32,7 @@ TARGETS = (
     "model/reports/clearance.py",
     "model/repair_picture.py",
     "workflows/change/gate.py",
-    "workflows/repair/*.py",
+    "workflows/repair/**/*.py",
     "planning/checks/*.py",
     "planning/commands/corrections.py",
     "planning/commands/retention.py",

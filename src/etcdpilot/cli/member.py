@@ -64,7 +64,7 @@ def list_(call: Invocation) -> None:
         )
         for row in status.members
     ]
-    table = columns(("name", "id", "state", "peer URLs", "client URLs"), rows)
+    table = columns(("name", "id", "state", "peer URLs", "client URLs"), rows, ["client URLs"])
     call.print_report([documents.member_document(row) for row in status.members], table)
 
 

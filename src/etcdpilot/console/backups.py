@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby, islice
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, line, plain
-from etcdpilot.console.text import clean, columns, mark, printable, terminal_width
+from etcdpilot.console.text import clean, columns, mark, printable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange
 from etcdpilot.libs.snapshot.table_values import Tables
@@ -44,6 +43,9 @@ KEYS_COMPARED = {
     KeysCompared.PRESENT: "same keys as the member",
     KeysCompared.SAMPLE: "a sample of its keys is the same on the member",
 }
+
+# These columns give way on a narrow terminal. The name of a backup has its revision and its time.
+OPTIONAL = ("etcd", "revision", "member", "test restore", "taken at")
 
 
 def saved_text(saved: Saved) -> str:
@@ -85,13 +87,12 @@ def saved_document(saved: Saved) -> dict[str, Any]:
 def backups_text(stored: StoredBackups, url: str) -> str:
     rows = [_manifest_cells(manifest) for manifest in stored.backups]
     head = ("taken at", "revision", "keys", "size", "member", "etcd", "test restore", "name")
-    width = terminal_width() if sys.stdout.isatty() else None
-    lines = [fitting(head, rows, width)] if rows else [f"No backups in {clean(url)}."]
+    lines = [columns(head, rows, OPTIONAL)] if rows else [f"No backups in {clean(url)}."]
     by_owner = _by_owner(stored)
     if stored.foreign or len(by_owner) > 1:
         lines = lines if stored.foreign and rows else []
         for owner, cells in by_owner.items():
-            lines += [f"! {clean(owner)}:", fitting(head, cells, width)]
+            lines += [f"! {clean(owner)}:", columns(head, cells, OPTIONAL)]
     return "\n".join(lines + troubles_of(stored, mark(False)))
 
 
@@ -158,19 +159,6 @@ def _lineage(stored: StoredBackups, manifest: Manifest) -> str:
     return stored.attribution.lineage_of(timeline_of(manifest))
 
 
-def fitting(head: Sequence[str], rows: Sequence[Sequence[str]], width: int | None) -> str:
-    """A table. If it is too wide, it leaves out some columns. The name contains the revision and
-    the time."""
-    kept = list(range(len(head)))
-    table = columns(head, rows)
-    for word in ("etcd", "revision", "member", "test restore", "taken at"):
-        if width is None or max(map(len, table.splitlines())) <= width:
-            break
-        kept.remove(head.index(word))
-        table = columns([head[at] for at in kept], [[row[at] for at in kept] for row in rows])
-    return table
-
-
 def _manifest_cells(manifest: Manifest) -> tuple[str, ...]:
     return (
         time_text(manifest.taken_at),
@@ -207,7 +195,7 @@ def others_text(others: Sequence[Manifest], folder: Path) -> str:
         for manifest in others
     ]
     head = ("taken at", "revision", "keys", "size", "member", "etcd", "test restore", "file")
-    return "\n".join(["", "In the state directory:", columns(head, rows)])
+    return "\n".join(["", "In the state directory:", columns(head, rows, OPTIONAL[:-1])])
 
 
 def others_document(others: Sequence[Manifest], folder: Path | None) -> dict[str, Any]:

@@ -44,7 +44,7 @@ def report_text(report: CertificateReport) -> str:
             ),
         )
     head = ("where", "file", "purpose", "expires", "days left", "state")
-    lines = [columns(head, [cells(row, report.now) for row in report.rows])]
+    lines = [columns(head, [cells(row, report.now) for row in report.rows], ["expires"])]
     lines += [
         marked(False, f"{clean(name)} could not be checked: {clean(why)}")
         for name, why in report.unseen

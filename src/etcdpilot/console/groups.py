@@ -31,6 +31,7 @@ OTHER_NAMES = {
     "stop": ("down",),
     "uninstall": ("destroy",),
 }
+SYNONYMS = {"list": "ls", "ls": "list"}  # each works wherever the other does
 OF_AUTH = ("auth", "role", "user")  # `apply` would undo what `ctl` changes
 
 
@@ -51,6 +52,9 @@ class SuggestingGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
         known = self.list_commands(ctx)
+        if name not in known and SYNONYMS.get(name) in known:
+            name = SYNONYMS[name]
+            args = [name, *args[1:]]
         if name in known or name.startswith("-") or ctx.resilient_parsing:
             resolved, command, typed = super().resolve_command(ctx, args)
             words = ctx.meta[TYPED] = in_own_words(command, typed) if command else typed

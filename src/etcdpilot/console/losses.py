@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from etcdpilot.console.text import clean, columns, columns_with_paths, indented, wrapped
+from etcdpilot.console.text import clean, columns, indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.key_counts import KeyCounts
@@ -32,7 +32,7 @@ def copies_text(loss: LossReport, *, is_brief: bool = False) -> str:
     its short name, and beside it others stand only if they are offered.
     """
     if not is_brief:
-        return columns_with_paths(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
+        return columns(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
     is_named = bool(loss.used) and loss.copy(loss.used).origin is CopyOrigin.KEPT
     rows: dict[tuple[str, ...], list[str]] = {}
     for copy in loss.shown_copies:
@@ -43,7 +43,7 @@ def copies_text(loss: LossReport, *, is_brief: bool = False) -> str:
         group = "" if copy.runs else name
         rows.setdefault((group, *cells), []).append(label_of(name) if name == loss.used else name)
     table = [(", ".join(names), *cells) for (_, *cells), names in rows.items()]
-    return columns_with_paths(COPY_COLUMNS, table)
+    return columns(COPY_COLUMNS, table)
 
 
 def consequence_texts(loss: LossReport, cluster: Selection | None = None) -> list[str]:

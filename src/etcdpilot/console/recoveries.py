@@ -23,7 +23,7 @@ from etcdpilot.console.restores import (
     confirm_restore,
     print_ending,
 )
-from etcdpilot.console.text import clean, columns_with_paths
+from etcdpilot.console.text import clean, columns
 from etcdpilot.model.reports.survivors import Survivor
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ def comparison_text(rows: Iterable[CopyRow], *, is_brief: bool = False) -> str:
     if is_brief:
         shown = [at for at, title in enumerate(COLUMNS) if title not in SALVAGE_COLUMNS]
         table = [tuple(cells[at] for at in shown) for cells in table]
-    return columns_with_paths(table[0], table[1:])
+    return columns(table[0], table[1:])
 
 
 def is_unremarkable(row: CopyRow) -> bool:

@@ -204,7 +204,7 @@ def members_table(members: tuple[MemberRow, ...]) -> str:
     table = [head, *map(member_cells, members)]
     if len({row.version for row in members if row.version}) < 2:
         table = [(*cells[:2], *cells[3:]) for cells in table]
-    return columns(table[0], table[1:])
+    return columns(table[0], table[1:], ["quota", "db size"])
 
 
 def member_cells(row: MemberRow) -> tuple[str, ...]:

@@ -59,33 +59,52 @@ def indented(
     return [wrapped(start, line, err=err).replace(UNBROKEN, " ") for line in text.splitlines()]
 
 
-def columns(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Aligned columns, two spaces apart, the head in capitals. A row that is too wide for the
-    terminal continues in the next line, after a whole word."""
-    return "\n".join(table_lines(head, rows))
+def columns(
+    head: Sequence[str], rows: Iterable[Sequence[str]], optional: Sequence[str] = ()
+) -> str:
+    """Return aligned columns, two spaces apart, with the head in capitals.
 
-
-def table_lines(head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
-    """Return the aligned and wrapped text of the head, and of each row."""
+    On a terminal that is too narrow, the `optional` columns are left out, in this order. If that is
+    not enough, the longest cells get lines of their own. Nothing is cut off, so it can be copied.
+    """
     table = [[word.upper() for word in head], *([clean(cell) for cell in row] for row in rows)]
-    widths = [max(len(row[index]) for row in table) for index in range(len(head))]
-    lines = ("  ".join(map(str.ljust, row, widths)).rstrip() for row in table)
-    return [wrapped(line[: widths[0] + 2], line[widths[0] + 2 :]) for line in lines]
+    width = terminal_width() if sys.stdout.isatty() else sys.maxsize
+    for word in optional:
+        if table_width(table) > width:
+            place = table[0].index(word.upper())
+            table = [row[:place] + row[place + 1 :] for row in table]
+    own_lines = take_long_cells(table, width)
+    widths, lines = column_widths(table), []
+    for row, cells in zip(table, own_lines, strict=True):
+        lines += [cells.pop(0)] if 0 in cells else []
+        lines.append("  ".join(map(str.ljust, row, widths)).rstrip())
+        lines += (wrapped("  ", cells[place]) for place in sorted(cells))
+    return "\n".join(lines)
 
 
-def columns_with_paths(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Return `columns`. A first cell that leaves no room for the others gets a line of its own."""
-    table, width = [[clean(cell) for cell in row] for row in rows], terminal_width()
-    if not sys.stdout.isatty():
-        return columns(head, table)
-    _, *others = zip(head, *table, strict=True)
-    room = max(width - sum(2 + max(map(len, column)) for column in others), 10)
-    names = [row[0] if len(row[0]) > room else "" for row in table]
-    short = [["" if name else row[0], *row[1:]] for name, row in zip(names, table, strict=True)]
-    text, *lines = table_lines(head, short)
-    for name, line in zip(names, lines, strict=True):
-        text += f"\n{name}\n{line}" if name else f"\n{line}"
-    return text
+def take_long_cells(table: list[list[str]], width: int) -> list[dict[int, str]]:
+    """Empty the longest cells until the table fits. Return them for each row, by their column."""
+    taken: list[dict[int, str]] = [{} for _ in table]
+    while table_width(table) > width:
+        widths = column_widths(table)
+        place = max(range(len(widths)), key=lambda each: widths[each] - len(table[0][each]))
+        room = max(widths[place] - (table_width(table) - width), len(table[0][place]))
+        if room == widths[place]:
+            break
+        for row, cells in zip(table, taken, strict=True):
+            if len(row[place]) > room:
+                cells[place], row[place] = row[place], ""
+    return taken
+
+
+def column_widths(table: Sequence[Sequence[str]]) -> list[int]:
+    """Return the length of the longest cell in each column."""
+    return [max(map(len, column)) for column in zip(*table, strict=False)]
+
+
+def table_width(table: Sequence[Sequence[str]]) -> int:
+    """Return how wide the aligned columns are."""
+    return sum(column_widths(table)) + 2 * (len(table[0]) - 1)
 
 
 def mark(good: bool) -> str:

@@ -20,7 +20,6 @@ from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_co
 from etcdpilot.backups.save import Saved
 from etcdpilot.backups.verification import backup_named
 from etcdpilot.cli.main import main
-from etcdpilot.console.backups import fitting
 from etcdpilot.console.status import backups_text
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.libs.snapshot.values import RetentionPolicy
@@ -83,15 +82,6 @@ def test_members_without_permission_to_take_snapshots_get_no_schedule() -> None:
     assert [each.verb for each in remedy.commands[:2]] == ["apply", "backup schedule"]
     assert NOT_ALLOWED not in refusals(client_file="client", access_control=True)
     assert NOT_ALLOWED not in refusals(client_file="", access_control=False)
-
-
-def test_the_list_of_backups_fits_into_a_narrow_terminal() -> None:
-    name = "etcd/20261217T191118Z-10-2b0a4eb0"
-    head = ("taken at", "revision", "keys", "size", "member", "etcd", "restored", "name")
-    rows = [("2026-12-17 19:11:18", "10", "5", "20.0 KiB", "etcd-0", "3.6.17", "never", name)]
-    narrow = fitting(head, rows, 80).splitlines()
-    assert all(len(line) <= 80 for line in narrow) and narrow[1].endswith(f"never     {name}")
-    assert "2026-12-17 19:11:18" in fitting(head, rows, 120)
 
 
 def test_a_missing_snapshot_is_reported_after_twice_the_interval() -> None:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.text import printable
+from etcdpilot.console.text import printable, terminal_width
 from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
@@ -124,9 +124,14 @@ def tree_lines(root: Branch, name: bytes) -> Iterator[str]:
         yield from map(cells, _rows(root, 1))
 
     lengths = {tuple(map(len, row)) for row in rows()}
-    widths = [max(column) for column in zip(*lengths, strict=True)]
+    _, of_keys, of_amount = (max(column) for column in zip(*lengths, strict=True))
+    room = terminal_width() - of_keys - of_amount - 4 if sys.stdout.isatty() else sys.maxsize
+    of_paths = max((length for length, *_ in lengths if length <= room), default=0)
     for path, keys, amount in rows():
-        yield f"{path.ljust(widths[0])}  {keys.rjust(widths[1])}  {amount.rjust(widths[2])}"
+        if len(path) > of_paths:  # one long key must not widen all rows
+            yield path
+            path = ""
+        yield f"{path.ljust(of_paths)}  {keys.rjust(of_keys)}  {amount.rjust(of_amount)}"
 
 
 def cells(row: tuple[str, int, int]) -> tuple[str, str, str]:
