@@ -70,7 +70,7 @@ def member_row(member: Survivor, collector: SurvivorCollector, used: Survivor | 
     return CopyRow(
         member.name,
         "runs" if member.running else "no answer",
-        "damaged" if member.name in collector.damage else "sound",
+        "damaged" if member.name in collector.damaged else "sound",
         member.source.revision,
         "set aside" if is_given_up else compared(member, used),
         member.index,
@@ -132,13 +132,13 @@ def warnings_about(
 ) -> list[str]:
     """Say which copies were mended, could not be read, or are given up."""
     notes = [f"{each.name}: its log was applied to {each.base}." for each in members if each.base]
-    notes += [f"{name}: {why}" for name, why in collector.failed.items()]
+    notes += collector.failures
     notes += [f"Not examined: {name}. {why}" for name, why in collector.stored.unexamined.items()]
     for path, member in collector.given_up.items():
         notes.append(f"{member.name}: its keys are not merged. They will be saved in {path}")
     if used is not None and used.note:
         notes.append(f"{used.name}: {used.note}")
-    if used is not None and used.name in collector.damage and not used.are_values_checked:
+    if used is not None and used.name in collector.damaged and not used.are_values_checked:
         notes.append(UNCHECKED)
     return notes
 

@@ -26,7 +26,8 @@ def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_p
     other = StoredMember(1, "a", ("http://localhost:2380",), (), False)
     own = StoredMember(2, "b", ("http://localhost:3380",), (), False)
     assert (
-        ForeignSurvivors({"b": data}, tmp_path).entry_of(data, (other, own), is_alone=True) == own
+        ForeignSurvivors({"b": data}, {}, tmp_path).entry_of(data, (other, own), is_alone=True)
+        == own
     )
 
 

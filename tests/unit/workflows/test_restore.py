@@ -468,7 +468,7 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     async for _ in found.gather():
         pass
     assert [(each.name, each.index) for each in found.usable] == [("a", 10), ("b", 9)]
-    assert not found.failed
+    assert not found.failures
 
 
 def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -> None:

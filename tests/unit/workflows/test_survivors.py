@@ -20,7 +20,7 @@ def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
     found = SurvivorCollector(("a",), ("b",), None, None, RevisionFloor())
     for name in "ab":
         found.note_damage(name, ("a page is torn",))
-    assert list(found.damage) == ["b"]
+    assert list(found.damaged) == ["b"]
 
 
 def with_changes(path, changes, users=1, compacted=0, **evidence):

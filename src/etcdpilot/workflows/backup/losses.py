@@ -198,12 +198,12 @@ async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> Non
     That includes the writes which only the WALs have, and why some data cannot be used.
     """
     survey.survivors = tuple(collector.usable)
-    for name, damage in collector.damage.items():
-        survey.causes.pop(name, None)
-        survey.add_cause(name, DataTrouble.DAMAGED, "; ".join(damage))
-    for name in collector.failed:
-        trouble = DataTrouble.UNUSABLE if name in collector.logs else DataTrouble.MISSING
-        survey.add_cause(name, trouble)
+    for name, reading in collector.readings.items():
+        if reading.damage:
+            survey.causes.pop(name, None)
+            survey.add_cause(name, DataTrouble.DAMAGED, "; ".join(reading.damage))
+        elif reading.failure:
+            survey.add_cause(name, DataTrouble.UNUSABLE if reading.log else DataTrouble.MISSING)
     stopped = [survivor.name for survivor in collector.usable if not survivor.running]
     await survey.add_stopped(stopped)  # for the age of their data
     for survivor in collector.usable:

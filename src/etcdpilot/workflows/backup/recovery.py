@@ -321,16 +321,15 @@ class QuorumRecovery:
         if rivals_among(collector.usable, collector.logs):
             return False  # an election would choose between their histories
         lost = still_lost(inputs, self.options, earlier)
-        empty = collector.failed.keys() - collector.logs.keys()
-        refusal = majority_refusal(inputs, self.options.verb, lost, {*collector.damage, *empty})
+        empty = {name for name, each in collector.readings.items() if each.failure and not each.log}
+        refusal = majority_refusal(inputs, self.options.verb, lost, collector.damaged | empty)
         if refusal is None or collector.old.id != inputs.recorded.cluster_id:
             return False
         interrupted = unfinished(collector.state)
         if interrupted is not None and interrupted.started and interrupted.verb in RECOVERIES:
             return True
-        if self.options.verb == RECOVER_DATA and collector.uncopied:
-            # Data that could not be copied is not known to be sound.
-            raise next(iter(collector.uncopied.values()))
+        if self.options.verb == RECOVER_DATA:
+            collector.require_copies()  # data that could not be copied is not known to be sound
         raise refusal.error
 
     def record(self, context: LockedContext) -> None:
@@ -382,7 +381,7 @@ async def counts_on_v2_export(context: ClusterContext, collector: SurvivorCollec
     always asks. The export is tried, because a member that has restarted without a quorum runs, but
     serves no client.
     """
-    has_keys = context.wanted.serves_v2 and any(collector.v2_keys.values())
+    has_keys = context.wanted.serves_v2 and collector.has_v2_keys
     if context.repair_id or not (has_keys and collector.running):
         return False
     return (await export_v2(context.connection, context.wanted, context.hosts)).copy is not None

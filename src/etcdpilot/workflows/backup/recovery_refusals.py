@@ -32,7 +32,7 @@ def require_data(
         restore = Command("restore latest").option("--lost", *lost)
         raise ClusterFailed(
             "None of the survivors' data can be used.",
-            why="\n".join(f"{name}: {why}" for name, why in collector.failed.items()),
+            why="\n".join(collector.failures),
             remedy=Remedy(copy_failure_advice(collector), "Restore the newest backup:", restore),
         ).with_facts(no_data=not collector.logs)
     if named is not None and all(survivor.name != named for survivor in survivors):
@@ -90,10 +90,10 @@ def advice_against_loss(
             f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
             recovery_command(replace(options, lost=others), None),
         )
-    hint = ""
-    if collector.failed.keys() - collector.damage.keys():
+    hint, readings = "", collector.readings.values()
+    if any(each.failure and not each.damage for each in readings):
         hint = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
-    elif collector.uncopied:
+    elif any(each.copy_error for each in readings):
         hint = "Nothing is lost if its files can be copied. Fix this, and run this again:"
     remedy = Remedy(hint, copy_failure_advice(collector))
     if collector.stored.unexamined:
@@ -152,11 +152,13 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
 def copy_failure_advice(collector: SurvivorCollector) -> Remedy:
     """Return the advice for members whose files could not be copied, each text once.
 
-    It begins with the causes of those that are not in `collector.failed`, which is shown elsewhere.
+    It begins with the causes of those that still gave a snapshot. The others are shown elsewhere.
     """
     causes, advice = [], {}
-    for name, error in collector.uncopied.items():
-        if name not in collector.failed:
+    for name, reading in collector.readings.items():
+        if (error := reading.copy_error) is None:
+            continue
+        if not reading.failure:
             causes.append(f"{name}: {error.what} {error.why}")
         advice[str(error.advice)] = error.advice  # the same advice is given once
     return Remedy(*causes, *advice.values())

@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import AsyncExitStack, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -39,7 +39,6 @@ from etcdpilot.libs.snapshot.samples import (
     newest_writes,
 )
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
-from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.revisions import RevisionFloor
@@ -68,6 +67,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, recovery_folder
 from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.backup.member_reading import MemberReading
 from etcdpilot.workflows.backup.survivor_evidence import OldCluster, compare_writes, lost_revisions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.stored_copies import StoredCopies
@@ -80,8 +80,8 @@ MOST_OPENED = 4  # stored copies, if the first ones do not help
 class SurvivorCollector:
     """Turns the data of the `running` and `stopped` members into snapshots, and compares them.
 
-    `gather` does the work. Its results are in `usable`. `logs` says how far the log of each member
-    goes, also if its data cannot be used, and `damage` why members cannot start with their data.
+    `gather` does the work. The snapshots are then in `usable`, and all else that is known of each
+    member is in `readings`.
 
     The data of the members in `left_out` must not be used; their logs are in `logs_left_out`. The
     backup `base` is tried before the `stored` copies. `named` is the member that the user has
@@ -102,20 +102,44 @@ class SurvivorCollector:
     stored: StoredCopies = field(default_factory=StoredCopies)
     backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
     usable: list[Survivor] = field(default_factory=list)  # the best snapshot of each member
-    failed: dict[str, str] = field(default_factory=dict)  # why a member gave no snapshot
-    uncopied: dict[str, HostFailed] = field(default_factory=dict)  # also if it gave a snapshot
-    damage: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    logs: dict[str, LogEnd] = field(default_factory=dict)
+    readings: dict[str, MemberReading] = field(init=False)  # of the running and the stopped
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
-    incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
-    reports: dict[str, tuple[Path, DataReport]] = field(default_factory=dict)  # of the copies
-    wals: dict[Path, WalEntries | None] = field(default_factory=dict)  # by the copies
-    v2_keys: dict[str, int] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     loss: LossReport | None = None  # of the decision that is shown
-    examinations: dict[str, asyncio.Task[tuple[str, ...]]] = field(default_factory=dict)
-    fetches: dict[str, asyncio.Task[Path]] = field(default_factory=dict)
-    copies: AsyncExitStack = field(default_factory=AsyncExitStack)
+
+    def __post_init__(self) -> None:
+        """Begin an empty record for each member."""
+        self.readings = {name: MemberReading() for name in (*self.running, *self.stopped)}
+
+    @property
+    def logs(self) -> dict[str, LogEnd]:
+        """Return how far the log of each member with data goes, also if that cannot be used."""
+        return {name: each.log for name, each in self.readings.items() if each.log}
+
+    @property
+    def incomplete(self) -> list[str]:
+        """Name the members whose WAL may give more if it is applied to another snapshot."""
+        return [name for name, each in self.readings.items() if each.is_incomplete]
+
+    @property
+    def damaged(self) -> set[str]:
+        """Name the members that cannot start with their data."""
+        return {name for name, each in self.readings.items() if each.damage}
+
+    @property
+    def reports(self) -> list[DataReport]:
+        """Return what the files of the members show, as far as they were read."""
+        return [each.report for each in self.readings.values() if each.report]
+
+    @property
+    def has_v2_keys(self) -> bool:
+        """Tell whether the data of any member has keys of the v2 API."""
+        return any(each.v2_keys for each in self.readings.values())
+
+    @property
+    def failures(self) -> list[str]:
+        """Return a line for each member that gave no snapshot, with the reason."""
+        return [f"{name}: {each.failure}" for name, each in self.readings.items() if each.failure]
 
     async def gather(self) -> AsyncIterator[str]:
         """Copy and salvage each member's data, fill its gaps, read backups, and compare them all.
@@ -124,8 +148,8 @@ class SurvivorCollector:
         out.
         """
         require_sqlite()
-        async with self.copies:
-            for name in (*self.running, *self.stopped):
+        async with self.fetching():
+            for name in self.readings:
                 async for activity in self.examine(name):
                     yield activity
             async for activity in self.fill_gaps():
@@ -150,23 +174,24 @@ class SurvivorCollector:
         of progress.
         """
         yield f"copying the data of {name} and applying its log to the copy"
-        self.logs[name] = LogEnd()
+        reading = self.readings[name]
+        reading.log, is_complete = LogEnd(), False
         try:
             survivor = await self.from_copy(name)
             self.usable.append(survivor)
-            is_complete = not any(losses(survivor, {name: self.logs[name]}))
+            is_complete = not any(losses(survivor, {name: reading.log}))
         except VolumeIsEmpty as error:  # like a host without data, it has no writes to lose
-            del self.logs[name]
-            self.failed[name], is_complete = error.what, False
+            reading.log, reading.failure = None, error.what
         except EtcdpilotError as error:
-            self.failed[name], is_complete = f"{error.what} {error.why}".strip(), False
+            reading.failure = f"{error.what} {error.why}".strip()
             if isinstance(error, HostFailed):
-                self.uncopied[name] = error
+                reading.copy_error = error
             yield f"the copied data of {name} cannot be used: {error.what}"
-        if is_complete and name in self.incomplete:
-            databases = self.incomplete.pop(name) / "member/snap"
+        if is_complete and reading.folder:
+            reading.is_incomplete = False
+            databases = reading.folder / "member/snap"
             await asyncio.to_thread(shutil.rmtree, databases, ignore_errors=True)
-        is_running = name in self.running and name in self.logs
+        is_running = name in self.running and reading.log is not None
         if is_running and (not is_complete or self.may_have_unsaved_writes(name)):
             yield f"taking a snapshot of {name}, which is running"
             try:
@@ -193,7 +218,7 @@ class SurvivorCollector:
             return False
         others = [survivor for survivor in self.usable if survivor.name != new.name]
         self.usable = [*others, new]
-        self.failed.pop(new.name, None)
+        self.readings[new.name].failure = ""
         return True
 
     @property
@@ -214,7 +239,7 @@ class SurvivorCollector:
             for name in self.incomplete:
                 if name != other.name and may_be_base(other, self.logs[name]):
                     names.append(name)
-            async for activity in self.try_base(base, tuple(names)):
+            async for activity in self.try_base(base, names):
                 yield activity
 
     async def read_stored(self) -> AsyncIterator[str]:
@@ -229,7 +254,7 @@ class SurvivorCollector:
         base = self.base
         if base is not None:
             await self.stored.add_file(base.name, lambda: nullcontext(base))
-            async for activity in self.try_base(base, tuple(self.incomplete)):
+            async for activity in self.try_base(base, self.incomplete):
                 yield activity
         named = [survivor for survivor in self.usable if survivor.name == self.named]
         member = best_source(named or self.usable, ())
@@ -242,7 +267,7 @@ class SurvivorCollector:
                 fits = member is None or compare_writes(backup, member) is not Relation.DIFFERS
                 if copy.kind is CopyKind.BACKUP:
                     file = BackupInput(Path(backup.source.path), copy.name)
-                    async for activity in self.try_base(file, tuple(self.incomplete)):
+                    async for activity in self.try_base(file, self.incomplete):
                         yield activity
                 self.backups.append(backup)
                 if (fits or backup.source.revision <= complete_to) and not self.has_gaps:
@@ -280,7 +305,7 @@ class SurvivorCollector:
         note = " ".join(file.notes)
         return Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
 
-    async def try_base(self, base: BackupInput, names: tuple[str, ...]) -> AsyncIterator[str]:
+    async def try_base(self, base: BackupInput, names: Iterable[str]) -> AsyncIterator[str]:
         """Apply the WAL of each named member to the snapshot `base`, until no gap is left.
 
         The longest log comes first, and a result is kept if it loses less. This yields lines of
@@ -290,7 +315,9 @@ class SurvivorCollector:
             if not self.has_gaps:
                 return
             yield f"applying the log of {name} to {base.name}"
-            trial = self.incomplete[name].with_name("trial.db")
+            folder = self.readings[name].folder
+            assert folder is not None
+            trial = folder.with_name("trial.db")
             try:
                 _, survivor = await self.salvaged(name, trial, base)
             except EtcdpilotError as error:
@@ -311,13 +338,12 @@ class SurvivorCollector:
         for survivor in self.usable:
             anchors.update(survivor.copy.log.anchors)
         for position, survivor in enumerate(self.usable):
-            copy = survivor.copy
+            copy, reading = survivor.copy, self.readings[survivor.name]
             missing = anchors - copy.log.marks.keys()
-            if survivor.name not in self.reports or not missing:
+            if not (reading.folder and reading.report and missing):
                 continue
-            folder, _ = self.reports[survivor.name]
             try:
-                older = entries_of_copy(folder, copy.member_id, missing)
+                older = entries_of_copy(reading.folder, copy.member_id, missing)
             except OSError:  # as without that file, the keys decide
                 continue
             log = replace(copy.log, marks={**older.marks, **copy.log.marks})
@@ -337,6 +363,12 @@ class SurvivorCollector:
         self.usable = list(map(with_samples, self.usable))
         self.backups = list(map(with_samples, self.backups))
 
+    def require_copies(self) -> None:
+        """Raise the HostFailed of the first member whose files could not be copied, if any."""
+        for reading in self.readings.values():
+            if reading.copy_error:
+                raise reading.copy_error
+
     def include(self, earlier: RestoreSource) -> None:
         """Add what an earlier attempt of this recovery has found.
 
@@ -347,7 +379,7 @@ class SurvivorCollector:
         assert logs is not None
         for name, log in logs.ahead:
             if name in self.logs and log.goes_beyond(self.logs[name]):
-                self.logs[name] = log
+                self.readings[name].log = log
         if logs.member not in (*self.logs, *self.stored.copies) and Path(earlier.path).exists():
             self.usable.append(
                 Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
@@ -364,7 +396,7 @@ class SurvivorCollector:
             self.stored.ranked(""),
             self.logs_left_out,
             voters,
-            self.v2_keys,
+            {name: x.v2_keys for name, x in self.readings.items() if x.v2_keys is not None},
         )
 
     def voters_by(self, name: str) -> frozenset[str]:
@@ -377,7 +409,8 @@ class SurvivorCollector:
             file = f"{survivor.name}-{survivor.source.sha256[:8]}.db".replace(" ", "-")
             self.given_up[self.state.root / "set-aside" / file] = survivor
         if decision.history:
-            self.logs = {name: log for name, log in self.logs.items() if name in decision.history}
+            for name in self.readings.keys() - set(decision.history):
+                self.readings[name].log = None
 
     def written_logs(self) -> dict[str, LogEnd]:
         """Return the end of each member's log, except of members that have stored no write.
@@ -439,22 +472,22 @@ class SurvivorCollector:
         survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
         return self.with_evidence(replace(survivor, writes=writes))
 
-    async def wait_for_copy(self, name: str) -> Path:
-        """Wait for the local copy of a member's data directory, and return its path.
+    @asynccontextmanager
+    async def fetching(self) -> AsyncIterator[None]:
+        """Check and fetch the data of all members at once, and delete the copies afterwards.
 
-        The first call begins to fetch those of all members. They are salvaged one after the other,
-        which limits the memory.
+        They are salvaged one after the other, which limits the memory.
         """
-        if not self.fetches:
-            folders = await self.copies.enter_async_context(AsyncExitStack())
-            for member in (*self.running, *self.stopped):
-                self.examinations[member] = asyncio.create_task(self.damage_in_place(member))
-                self.fetches[member] = asyncio.create_task(self.fetch(member, folders))
-            self.copies.callback(self.fetches.clear)
-            self.copies.push_async_callback(
-                cancel_all, *self.fetches.values(), *self.examinations.values()
-            )
-        return await self.fetches[name]
+        async with AsyncExitStack() as folders:
+            tasks: list[asyncio.Task[object]] = []
+            for name, reading in self.readings.items():
+                reading.examination = asyncio.create_task(self.damage_in_place(name))
+                reading.fetch = asyncio.create_task(self.fetch(name, folders))
+                tasks += (reading.fetch, reading.examination)
+            try:
+                yield
+            finally:
+                await cancel_all(*tasks)
 
     async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
         """Copy a member's data directory to this machine, for as long as `folders` is open."""
@@ -466,33 +499,28 @@ class SurvivorCollector:
 
         Raise an EtcdpilotError if that fails. The damage seen on its host is noted in any case.
         """
+        reading = self.readings[name]
+        assert reading.fetch is not None
         try:
-            data = await self.wait_for_copy(name)
+            data = await reading.fetch
             return await read_at_rest(data, lambda: self.read_copy(name, data))
         except EtcdpilotError:
-            await self.finish_examination(name)
+            await reading.finish_examination()
             raise
         except OSError as error:  # large local files are read from the member's own disk
-            self.incomplete.pop(name, None)
-            await self.finish_examination(name)
+            reading.is_incomplete = False
+            await reading.finish_examination()
             what = f"The data of {name} cannot be read."
             raise HostFailed(name, what, why=f"{error.strerror}.") from error
 
-    async def finish_examination(self, name: str) -> None:
-        """Wait for the check of the data on the member's host, and note the damage that it found.
-
-        That check runs during the salvage.
-        """
-        if damage := await self.examinations[name]:
-            self.damage[name] = damage
-
     async def read_copy(self, name: str, data: Path) -> Survivor:
         """Salvage the copied data directory of a member, and note its log, v2 keys and damage."""
-        log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
-        self.incomplete[name] = data
-        self.reports[name] = data, await asyncio.to_thread(report_of_copy, data)
-        wal = self.wals[data] = await asyncio.to_thread(wal_of_copy, data)
-        self.v2_keys[name] = await asyncio.to_thread(v2_keys_of_copy, data, wal)
+        reading = self.readings[name]
+        log = reading.log = await asyncio.to_thread(log_end, data / "member" / "wal")
+        reading.folder, reading.is_incomplete = data, True
+        reading.report = await asyncio.to_thread(report_of_copy, data)
+        reading.wal = await asyncio.to_thread(wal_of_copy, data)
+        reading.v2_keys = await asyncio.to_thread(v2_keys_of_copy, data, reading.wal)
         try:
             result, survivor = await self.salvaged(name, self.snapshot_path(name), None)
         except ClusterFailed as error:
@@ -500,7 +528,7 @@ class SurvivorCollector:
             raise
         self.note_damage(name, damage_in(data, result))
         if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
-            self.logs[name] = replace(log, is_certain=False)
+            reading.log = replace(log, is_certain=False)
         return survivor
 
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
@@ -514,8 +542,8 @@ class SurvivorCollector:
         One that runs may have written while it was copied. It may even be part of a quorum that
         cannot be seen from here, so only its log can show that it is damaged.
         """
-        if of_copy and name not in self.running:
-            self.damage.setdefault(name, of_copy)
+        if name not in self.running and name not in self.damaged:
+            self.readings[name].damage = of_copy
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
@@ -527,7 +555,9 @@ class SurvivorCollector:
         """
         from etcdpilot.libs.salvage.pipeline import salvage
 
-        data = self.incomplete[name]
+        reading = self.readings[name]
+        data, report = reading.folder, reading.report
+        assert data is not None and report is not None
         out.unlink(missing_ok=True)
         try:
             with writing(out):
@@ -536,7 +566,7 @@ class SurvivorCollector:
                     find_places(data),
                     out,
                     base=base.path if base else None,
-                    wal=self.wals.get(data),
+                    wal=reading.wal,
                 )
         except Unsalvageable as why:
             raise ClusterFailed("Nothing can be salvaged.", why=within(data, f"{why}.")) from None
@@ -546,8 +576,7 @@ class SurvivorCollector:
         if not is_unchanged(data):
             raise HostFailed(name, f"The data of {name} has changed while it was read.")
         if not self.old.may_own(result):
-            self.logs[name] = LogEnd()
-            del self.incomplete[name]
+            reading.log, reading.is_incomplete = LogEnd(), False
             raise ClusterFailed("It is not used.", why="It is the data of another cluster.")
         survivor = Survivor(
             name,
@@ -564,9 +593,9 @@ class SurvivorCollector:
             are_values_checked=result.are_values_checked,
             is_committed=not result.uncommitted,
         )
-        await self.finish_examination(name)
+        await reading.finish_examination()
         # Only committed writes count: those of a deposed leader were replaced by others.
-        writes = self.reports[name][1].writes if name not in self.damage else ()
+        writes = () if reading.damage else report.writes
         if survivor.is_exact and survivor.is_committed:
             with BoltFile.open(out) as database:
                 writes = newest_writes(database)
@@ -578,11 +607,12 @@ class SurvivorCollector:
         These come from the member's files, but a salvage may reach further than etcd can read them.
         """
         name, revision = survivor.name, survivor.source.revision
-        report = self.reports[name][1] if name in self.reports else DataReport()
+        reading = self.readings[name]
+        report = reading.report or DataReport()
         log = replace(report.log, last=max(report.log.last, survivor.index))
         log = replace(log, term=max(log.term, survivor.term))
         report = replace(report, log=log, revision=revision, unapplied=0)
-        report = replace(report, has_v2_keys=bool(self.v2_keys.get(name)))
+        report = replace(report, has_v2_keys=bool(reading.v2_keys))
         if report.has_no_write:  # the salvage also has what was only in the WAL
             with BoltFile.open(Path(survivor.source.path)) as database:
                 tables = read_tables(database)

@@ -112,7 +112,7 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
         """Tell whether the rule table would rebuild this one member, in place of starting it."""
         is_sound = (
             any(not survivor.source.alarms for survivor in survivors.usable)
-            and not survivors.damage
+            and not survivors.damaged
         )
         member = MemberSymptoms(name, Seat.VOTER, is_spoiled=not is_sound)
         is_given_up = bool(run.backup) or REBUILD in run.options

@@ -1,5 +1,6 @@
 """Which data a rebuild in place takes, and which option each of its losses needs."""
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
@@ -22,6 +23,7 @@ from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.workflows.backup.member_reading import MemberReading
 from etcdpilot.workflows.context.stored_copies import StoredCopies
 from etcdpilot.workflows.repair.rebuild import files, source
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
@@ -68,13 +70,17 @@ class Disks:
     async def read_into(self, survivors):
         entries = ENTRIES[: self.listed or self.members]
         listed = tuple(StoredMember(x.id, x.name, x.peer_urls, (), False) for x in entries)
+        readings = survivors.readings = defaultdict(MemberReading, survivors.readings)
         for each in self.found:
             survivors.usable.append(each)
-            survivors.logs[each.name] = LogEnd(each.term, each.index, is_certain=True)
-            survivors.results[each.name] = Mock(members=listed)
-        survivors.logs |= self.logs
-        survivors.damage = {"m1": ("its WAL",)} if self.is_damaged else {}
-        survivors.v2_keys, survivors.uncopied = {"m1": self.v2_keys}, self.uncopied
+            readings[each.name].log = LogEnd(each.term, each.index, is_certain=True)
+            readings[each.name].salvage = Mock(members=listed)
+        for name, log in self.logs.items():
+            readings[name].log = log
+        for name, error in self.uncopied.items():
+            readings[name].copy_error = error
+        readings["m1"].damage = ("its WAL",) if self.is_damaged else ()
+        readings["m1"].v2_keys = self.v2_keys
         survivors.stored = StoredCopies(copies={each.name: each for each in self.stored})
         yield "reading"
 
@@ -317,8 +323,8 @@ async def test_any_sign_of_life_counts_as_running(change_for, runs, answering, e
 @cases("is_alone, name", {"rebuilt alone": (True, "other"), "beside others": (False, None)})
 def test_a_wal_that_may_be_a_copy_identifies_only_a_single_member(tmp_path, is_alone, name):
     data = MemberData(None, seen(1).location)
-    survivors = ForeignSurvivors({"m1": data}, tmp_path)
-    survivors.results["m1"] = Mock(member_id=8)
+    survivors = ForeignSurvivors({"m1": data}, {}, tmp_path)
+    survivors.readings["m1"].salvage = Mock(member_id=8)
     stored = (StoredMember(7, "one", (), (), False), StoredMember(8, "other", (), (), False))
     listed = survivors.entry_of(data, stored, is_alone=is_alone)
     assert (listed and listed.name) == name

@@ -23,6 +23,7 @@ from etcdpilot.observing.starts.data_copies import files_in, read_piece
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.backup import survivors
+from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
@@ -118,11 +119,12 @@ async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch)
 
     monkeypatch.setattr(survivors, reader, read)
     members = {x: stopped_member(tmp_path, x, 2, WRITES) for x in MEMBERS}
-    collector = ForeignSurvivors(members, tmp_path / "work")
+    earlier = {name: EarlierReading(Mock()) for name in members}
+    collector = ForeignSurvivors(members, earlier, tmp_path / "work")
     async for _ in collector.gather():
         pass
     assert [each.name for each in collector.usable] == ["new"]
-    assert collector.uncopied["old"].why == "Input/output error."
+    assert collector.readings["old"].copy_error.why == "Input/output error."
 
 
 def test_a_zeroed_block_in_a_wal_is_not_taken_for_a_missing_snapshot(tmp_path):

@@ -35,7 +35,7 @@ async def export_v2_keys(
     their loss.
     """
     answering = {copy.name for copy in site.answering}
-    if not (site.config and answering and any(choice.survivors.v2_keys.values())):
+    if not (site.config and answering and choice.survivors.has_v2_keys):
         return
     best = next(name for name in choice.new.peer_urls if name in answering)
     with suppress(ClusterFailed):

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.hosts.data_mirror import DataMirror
 from etcdpilot.hosts.file_stamps import are_same
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.knowledge import Known
@@ -14,9 +15,11 @@ from etcdpilot.model.reports.survivors import Survivor
 class EarlierReading:
     """Caches what a repair has read from one member's data, while its files are unchanged."""
 
+    mirror: DataMirror  # its files on this machine
     evidence: StartEvidence | None = None  # of the diagnosis
     salvage: tuple[Salvage, Survivor] | None = None
     salvaged_files: tuple[ListedFile, ...] = ()
+    snapshot: Path | None = None  # the last one that its process gave
 
     def forget_changed(self, files: tuple[ListedFile, ...]) -> None:
         """Drop the cached results unless they were read from exactly these files.

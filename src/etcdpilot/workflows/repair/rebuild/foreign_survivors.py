@@ -30,6 +30,7 @@ class ForeignSurvivors(SurvivorCollector):
     def __init__(
         self,
         members: Mapping[str, MemberData],
+        earlier: Mapping[str, EarlierReading],
         work: Path,
         serving: Sequence[str] = (),
         take_snapshot: Callable[[str], Awaitable[Path]] | None = None,
@@ -41,8 +42,7 @@ class ForeignSurvivors(SurvivorCollector):
         )
         self.take_snapshot = take_snapshot
         self.members, self.find_stored = members, self.own_snapshots
-        self.results: dict[str, Salvage] = {}
-        self.earlier = {name: EarlierReading() for name in members}
+        self.earlier = earlier
 
     async def examine(self, name: str) -> AsyncIterator[str]:
         """Read one member's data, and yield lines of progress.
@@ -52,12 +52,12 @@ class ForeignSurvivors(SurvivorCollector):
         """
         async for doing in super().examine(name):
             yield doing
-        copy = self.incomplete.get(name)
-        if name in self.failed and copy and not (copy / "member/wal").exists():
-            del self.logs[name], self.incomplete[name]
-            self.damage.pop(name, None)
+        reading = self.readings[name]
+        copy = reading.folder if reading.is_incomplete else None
+        if reading.failure and copy and not (copy / "member/wal").exists():
+            reading.log, reading.is_incomplete, reading.damage = None, False, ()
             if not (copy / "member").exists():
-                self.failed[name] = f"{self.members[name].place.data} has no data."
+                reading.failure = f"{self.members[name].place.data} has no data."
 
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
         """Return the damage found in a member's files on its host.
@@ -75,7 +75,7 @@ class ForeignSurvivors(SurvivorCollector):
 
         The member is examined first, because that decides whether an earlier reading holds.
         """
-        await self.finish_examination(name)
+        await self.readings[name].finish_examination()
         return await super().fetch(name, folders)
 
     async def download_snapshot(self, name: str) -> Path:
@@ -83,10 +83,14 @@ class ForeignSurvivors(SurvivorCollector):
         assert self.take_snapshot is not None
         return await self.take_snapshot(name)
 
+    def salvage_of(self, name: str) -> Salvage | None:
+        """Return the report of this member's last salvage, or None if it has had none."""
+        return self.readings[name].salvage if name in self.readings else None
+
     def member_list(self, name: str) -> tuple[StoredMember, ...]:
         """Return the member list stored in this member's data, or none if it was not read."""
-        if name in self.results:
-            return self.results[name].members
+        if salvage := self.salvage_of(name):
+            return salvage.members
         survivor = next((survivor for survivor in self.usable if survivor.name == name), None)
         if survivor is None:
             return ()
@@ -112,9 +116,10 @@ class ForeignSurvivors(SurvivorCollector):
         else:
             earlier.salvage = None  # the new snapshot may take the place of that one
             salvage = await super().salvaged(name, out, base)
-        self.results[name], survivor = salvage
+        result, survivor = salvage
+        self.readings[name].salvage = result
         runs = bool(earlier.evidence.runs) if earlier.evidence else await self.is_running(name)
-        return self.results[name], replace(survivor, running=runs)
+        return result, replace(survivor, running=runs)
 
     async def is_running(self, name: str) -> bool:
         """Ask the member's host whether its etcd runs."""
@@ -124,7 +129,7 @@ class ForeignSurvivors(SurvivorCollector):
 
     async def own_snapshots(self) -> StoredCopies:
         """List the snapshots that k3s and RKE2 have saved beside the members' data."""
-        ids = {report.cluster_id for _, report in self.reports.values()} - {""}
+        ids = {report.cluster_id for report in self.reports} - {""}
         stored = StoredCopies(tuple(sorted(ids)))
         for member in self.members.values():
             place = member.place
@@ -143,7 +148,7 @@ class ForeignSurvivors(SurvivorCollector):
         ID in its WAL. The WAL counts last, because it may be a copy.
         """
         place = member.place
-        result = self.results.get(place.name)
+        result = self.salvage_of(place.name)
         matches = [
             each for each in stored if place.where and set(each.peer_urls) & set(place.peer_urls)
         ]

@@ -92,7 +92,7 @@ def with_former_members(
     stored: tuple[StoredMember, ...],
 ) -> NewCluster:
     """Add the IDs of the old clusters, and the left-out members. Earlier rebuilds count too."""
-    former = {report.cluster_id for _, report in survivors.reports.values()}
+    former = {report.cluster_id for report in survivors.reports}
     former.update(copy.cluster_id for copy in site.answering)
     urls = {each.name: each.client_urls[0] for each in stored if each.client_urls}
     missing = {name: urls.get(name, "") for name in left_out}
@@ -128,7 +128,7 @@ def known_release(site: RebuildSite, survivors: ForeignSurvivors) -> tuple[int, 
 
     A new cluster has the version 3.0 until its members agree, so that one says nothing.
     """
-    versions = [report.version for _, report in survivors.reports.values()]
+    versions = [report.version for report in survivors.reports]
     versions += (each.log.value.version for each in site.examined if isinstance(each.log, Known))
     if site.evidence:
         versions += (status.version for status in statuses_of(site.evidence).values())

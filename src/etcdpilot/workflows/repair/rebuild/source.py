@@ -95,8 +95,6 @@ class Chooser:
     accepted: tuple[Loss, ...] = ()  # by those answers
     backup: BackupInput | None = None
     readings: dict[str, EarlierReading] = field(default_factory=dict)
-    mirrors: dict[str, DataMirror] = field(default_factory=dict)
-    snapshots: dict[str, Path] = field(default_factory=dict)
 
     async def choose(self) -> Choice | None:
         """Read, decide, check and ask. Return None if no rebuild is needed any more."""
@@ -160,8 +158,8 @@ class Chooser:
 
     def discard_mirrors(self) -> None:
         """Delete the local copies of the members' files, once they are read for the last time."""
-        for mirror in self.mirrors.values():
-            mirror.discard()
+        for reading in self.readings.values():
+            reading.mirror.discard()
 
     # Read.
 
@@ -173,23 +171,22 @@ class Chooser:
         """
         run, site, members = self.run, self.site, {}
         for number, (name, member) in enumerate(site.members.items()):
-            mirror = self.mirrors.setdefault(name, DataMirror(self.work / f"mirror-{number}"))
-            members[name] = replace(member, mirror=mirror)
             evidence = next((each for each in site.examined if each.location == member.place), None)
-            reading = self.readings.setdefault(name, EarlierReading(evidence))
+            mirror = DataMirror(self.work / f"mirror-{number}")
+            reading = self.readings.setdefault(name, EarlierReading(mirror, evidence))
+            members[name] = replace(member, mirror=reading.mirror)
             if self.has_stopped:
                 reading.forget_process()
         serving = [copy.name for copy in site.answering]
-        survivors = ForeignSurvivors(members, self.work, serving, self.snapshot_of)
+        survivors = ForeignSurvivors(members, self.readings, self.work, serving, self.snapshot_of)
         options = (*run.options, *self.repair.options)
         survivors.named = next((str(each[1]) for each in options if each[0] == "--member"), None)
         if run.backup and self.backup is None:  # only once: its pod may be stopped later
             self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
-        survivors.base, survivors.earlier = self.backup, self.readings
+        survivors.base = self.backup
         async for doing in survivors.gather():
             run.user.tell(Remedy(doing), "… ")
-        for error in survivors.uncopied.values():
-            raise error
+        survivors.require_copies()
         for index, survivor in enumerate(survivors.usable):
             runs = survivor.running or survivor.name in site.running
             survivors.usable[index] = replace(survivor, running=runs)
@@ -198,16 +195,17 @@ class Chooser:
     async def snapshot_of(self, name: str) -> Path:
         """Take a snapshot from a running member. After its stop, return the last one."""
         assert self.site.config is not None
+        reading = self.readings[name]
         if not self.has_stopped:
             store = DirectoryStore(folder := self.work / "snapshots" / name)
             async with open_members(self.site.config) as (_, connection):
                 if name not in connection.endpoints:
                     raise ClusterFailed(f"{name} is not in the member list.")
                 saved = await save_to_store(connection, name, "etcd", store, SystemClock())
-            self.snapshots[name] = folder / saved.manifest.snapshot_name
-        if name not in self.snapshots:
+            reading.snapshot = folder / saved.manifest.snapshot_name
+        if reading.snapshot is None:
             raise ClusterFailed(f"{name} is stopped.")
-        return self.snapshots[name]
+        return reading.snapshot
 
     # Decide.
 
@@ -342,7 +340,7 @@ class Chooser:
             needs[REBUILD] = "This makes a new cluster."
             if len(survivors.members) > 1 and not must_go_back(run):
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
-        has_reason = needs or self.decision.lost or survivors.damage
+        has_reason = needs or self.decision.lost or survivors.damaged
         if not (has_reason or run.backup or REBUILD in run.options):
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
         if dropped := self.decision.loss.sentences:
