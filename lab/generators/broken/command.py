@@ -18,7 +18,7 @@ from lab.generators.broken.disturbed.judge import judged
 from lab.generators.broken.evidence import evidence_verdict
 from lab.generators.broken.installation import DIRECTORIES, LAYOUTS, RELEASES, ROUTES, Design
 from lab.generators.broken.jobs import draw, new_records
-from lab.generators.broken.summary import Record, has_passed, lines_of, summary
+from lab.generators.broken.summary import Record, has_passed, lines_of, repairs_in, summary
 from lab.generators.broken.table import FIRST, LATER
 from lab.generators.broken.trial import verdict
 from lab.hosts import LabError, why_not
@@ -164,8 +164,8 @@ def show(record: Record, asked: Namespace) -> None:
         return
     print(*lines_of(record), sep="\n", flush=True)
     if asked.show or asked.run:
-        repair = record.get("repair", {})
-        outputs = (each.get("output", "") for each in (repair, repair.get("answered", {})))
+        runs = (x for each in repairs_in(record) for x in (each, each.get("answered", {})))
+        outputs = (each.get("output", "") for each in runs)
         print(record.get("shown", ""), *outputs, sep="\n")
 
 

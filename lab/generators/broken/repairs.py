@@ -6,15 +6,18 @@ import re
 import subprocess
 import time
 from contextlib import suppress
+from dataclasses import replace
 from random import Random
 from typing import Any
 
 from lab.generators.broken import stage
-from lab.generators.broken.cases import Case
+from lab.generators.broken.cases import ROWS, Case, plant, sound_members
 from lab.generators.broken.certificates import CA, key_pem
 from lab.generators.broken.client import KEYS_MISSING, Client, Health
+from lab.generators.broken.installation import NOBODY
 from lab.generators.broken.judge import matches
 from lab.generators.broken.program import TIME_LIMIT, Program
+from lab.generators.broken.table import LATER
 from lab.hosts import Lab
 from lab.hosts.etcd_binaries import etcd_folder
 
@@ -44,6 +47,50 @@ WATCHED = (
 
 
 def repair(program: Program, client: Client, before: Health, *, kills: bool) -> dict[str, Any]:
+    """Judge a repair. If it has healed the cluster, the seed may break it for a second one."""
+    record = judged_repair(program, client, before, kills=kills)
+    if record.get("answered", record)["outcome"] != HEALED:
+        return record
+    if again := second_outage(program.case):
+        program = Program(program.path, program.lab, again)
+        health = empty_members(program.lab, again, client)
+        second = judged_repair(program, client, health, kills=False)
+        record["again"] = second | {"emptied": sorted(again.affected)}
+    return record
+
+
+def second_outage(case: Case) -> Case | None:
+    """Draw a loss of the data of a member that had a mistake, and perhaps of one more.
+
+    Half of the seeds get none. Nor does a cluster of one, or one that `repair` cannot start.
+    """
+    random, names = Random(f"again {case.seed}"), [each.name for each in case.sound]
+    if random.random() < 0.5 or len(names) < 3 or case.design.form.manager is NOBODY:
+        return None
+    repaired = names.index(random.choice(sorted(case.affected) or names))
+    others = [place for place in range(len(names)) if place != repaired]
+    places = [repaired, *random.sample(others, random.randrange(2))]
+    again = replace(case, moment=LATER, members=sound_members(case.design), mistakes=[])
+    (row,) = (each for each in ROWS if each.name == "data/missing")
+    again.mistakes.append(plant(again, row, "all", places))
+    return again
+
+
+def empty_members(lab: Lab, case: Case, client: Client) -> Health:
+    """Stop the members of a second outage, delete their data, and start them again."""
+    manager = case.design.form.manager
+    emptied = [each for each in case.members if each.name in case.affected]
+    for member in emptied:
+        lab.host(member.host).run("\n".join([manager.stop, *member.scripts]), timeout=120)
+    for member in emptied:
+        lab.host(member.host).run(manager.start, check=False)
+    return stage.settled_health(lab, case, client, stage.PATIENCE)
+
+
+def judged_repair(
+    program: Program, client: Client, before: Health, *, kills: bool
+) -> dict[str, Any]:
+    """Run `repair`, and again with each true answer to its questions."""
     lab, case = program.lab, program.case
     keepers = [x for x in case.sound if x.name in before.complete and x.name not in case.affected]
     if keepers:

@@ -28,19 +28,33 @@ def lines_of(record: Record) -> Iterator[str]:
     yield from (f"    OVERLOOKED: {each}" for each in record.get("overlooked", ()))
     if circle := circle_of(record):
         yield f"    CIRCLE: {circle}"
-    if repair := record.get("repair"):
+    for repair in repairs_in(record):
+        if "emptied" in repair:
+            yield f"    emptied afterwards: {','.join(repair['emptied'])}"
         killed = " after a kill" if repair["killed"] else ""
         yield f"    repair: {repair['outcome']}{killed}, exit code {repair['exit_code']}"
         if "answered" in repair:
-            yield f"    with {' '.join(repair['answered']['answers'])}: {last_outcome(record)}"
+            yield f"    with {' '.join(repair['answered']['answers'])}: {final_outcome(repair)}"
+
+
+def repairs_in(record: Record) -> list[Record]:
+    """List the repair of a case, and that of its second outage."""
+    first = record.get("repair", {})
+    return [each for each in (first, first.get("again")) if each]
 
 
 def circle_of(record: Record) -> str:
-    return record.get("circle") or record.get("repair", {}).get("circle", "")
+    circles = (each.get("circle") for each in (record, *repairs_in(record)))
+    return next(filter(None, circles), "")
+
+
+def final_outcome(repair: Record) -> str:
+    return repair.get("answered", repair)["outcome"]
 
 
 def last_outcome(record: Record) -> str:
-    return record["repair"].get("answered", record["repair"])["outcome"]
+    """Return how the case has ended, after all answers and a second outage."""
+    return final_outcome(repairs_in(record)[-1])
 
 
 def summary(records: list[Record]) -> Iterator[str]:
@@ -73,6 +87,9 @@ def summary(records: list[Record]) -> Iterator[str]:
         outcomes = list(map(last_outcome, repaired))
         others = counted(each for each in outcomes if each != HEALED)
         yield f"  after answers: {share([x == HEALED for x in outcomes])}  {others}"
+        second = [last_outcome(each) for each in repaired if "again" in each["repair"]]
+        if second:
+            yield f"  of those with a second outage: {share([x == HEALED for x in second])}"
         yield f"  seeds that got worse: {[x['seed'] for x in repaired if last_outcome(x) in (WORSE, LOST)]}"
 
 
@@ -96,7 +113,8 @@ def has_passed(records: list[Record]) -> bool:
     least_healed = LEAST_HEALED_CONTAINERS if has_containers else LEAST_HEALED
     if curable.count(HEALED) < least_healed * len(curable):
         return False
-    outcomes = [*map(last_outcome, repaired), *(each["repair"]["outcome"] for each in repaired)]
+    outcomes = [x["outcome"] for each in repaired for x in repairs_in(each)]
+    outcomes += map(last_outcome, repaired)
     return set(outcomes) <= {HEALED, EXPLAINED, PLANTED_LOSS} and not with_state(
         records, "not built"
     )

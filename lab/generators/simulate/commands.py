@@ -53,7 +53,7 @@ LOOKING = (
 )
 LOOKING_WHEN_SHARED = ("state history",)
 
-REPAIRING = ("repair",)  # see repairs.py
+REPAIRING = ("repair", "undo")  # see repairs.py and regrets.py
 PROTECTING = ("backup stream",)  # see protecting.py
 BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
 LEFT_OUT = {

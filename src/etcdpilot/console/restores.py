@@ -117,7 +117,7 @@ def print_ending(
     ctx = click.get_current_context()
     if ctx.meta.get(WAYS_BACK) and not shows_details:  # `undo` knows where the old data is
         outcome = replace(outcome, kept=())
-    say(result_text(wanted, outcome))
+    say(result_text(outcome))
     print_ways_back(ctx)
     say(tasks_text([task for task in (*outcome.tasks, last_task) if task]))
 
@@ -125,15 +125,14 @@ def print_ending(
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     """Say how a restore has ended, where the old data is, and what the user must do now."""
     outcome = restore_outcome(wanted, restore)
-    return f"\n{result_text(wanted, outcome)}\n{tasks_text(outcome.tasks)}"
+    return f"\n{result_text(outcome)}\n{tasks_text(outcome.tasks)}"
 
 
-def result_text(wanted: ClusterSpec, outcome: RestoreOutcome) -> str:
+def result_text(outcome: RestoreOutcome) -> str:
     """Give the verdict of a restore, the places of the old data, and the losses."""
     lines = [outcome.verdict]
     if outcome.kept:
-        where = "in these volumes" if wanted.pods else "on the hosts"
-        lines.append(f"The data from before was kept {where}:")
+        lines.append("The data from before was kept here:")
         lines += [f"    {member}: {clean(path)}" for member, path in outcome.kept]
     lines += [wrapped("! ", clean(loss)) for loss in outcome.losses]
     return "\n".join(lines)

@@ -73,8 +73,8 @@ def history_with_file(cluster: SelectedCluster, kept: KeptCopies) -> History:
 def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
     """Read the records that this machine has for these hosts, and for each ID of the cluster."""
     installed = replace(cluster, user=None).config().installed
-    namespace = cluster.in_pods.kubectl.namespace if cluster.in_pods else ""
-    states = [state_of_host(host, None, namespace) for host in {each.host for each in installed}]
+    places = {(each.host, each.manager.namespace) for each in installed}
+    states = [state_of_host(host, None, namespace) for host, namespace in places]
     copies = [*kept.copies]
     for state in states:  # the old data of k3s, RKE2 and k0s is kept there
         copies += copies_in_state(state.root)
@@ -88,7 +88,7 @@ def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
         for records in recorded_in(states)
     )
     events = events_of(recorded, pending, copies, kept.cluster_id)
-    if not cluster.in_pods:
+    if cluster.on_hosts:
         events += corrections_of(file for member in installed for file in old_files_of(member))
     return History(sorted(events, key=lambda event: event.time, reverse=True), kept)
 

@@ -13,6 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.hosts import observed_hosts
 from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
+from etcdpilot.libs.identifiers import member_id
 from etcdpilot.model.advice import Act, Advice, instruct
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding
@@ -162,15 +163,28 @@ def founding_again(installed: Sequence[InstalledMember]) -> list[InstalledMember
     return founders if len(founders) > 1 else []
 
 
+def has_new_ids(evidence: ClusterEvidence) -> bool:
+    """Tell whether a rebuild or a restore has replaced the IDs that the options lead to."""
+    if evidence.rebuilt:  # its record is only read if something is amiss
+        return True
+    if not (evidence.past and any(start.restored_at for start in evidence.past.starts)):
+        return False
+    present = {member.entry.id for member in evidence.members if member.entry}
+    for member in evidence.installed:
+        urls = member.urls_or_default("initial-advertise-peer-urls")
+        if member_id(urls, member.options.get("initial-cluster-token", "etcd-cluster")) in present:
+            return False
+    return True
+
+
 def unprotected_after_rebuild(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn if members of a rebuilt cluster would found an empty one after losing their data."""
-    founders = founding_again(evidence.installed) if evidence.rebuilt and not evidence.pods else []
-    if founders:
+    if founding_again(evidence.installed) and has_new_ids(evidence):
         yield Finding.warning(
             "CLU-016",
             CLUSTER,
             "If most members lose their data, they start a new, empty cluster.",
-            "The rebuild gave the members new IDs, so etcd no longer refuses such a start.",
+            "A rebuild gave the members new IDs, so etcd no longer refuses such a start.",
             EMPTY_RESTART,
         )
 

@@ -312,8 +312,6 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
         of_data, logged = replace(of_data or logged, line=logged.line), None
     elif logged and of_data and logged.fault in (StartFault.UNKNOWN, StartFault.MEMBER_LIST):
         of_data, logged = replace(of_data, line=logged.line), None
-    if of_data and of_data.fault is StartFault.REMOVED and is_emptied_voter(member, evidence):
-        of_data = lost_data(member)  # it has started under the ID of its first start
     of_surroundings = explained_fault(logged, member) if logged else unlogged_fault(member)
     if not (of_surroundings or of_data):
         of_surroundings = cluster_id_mismatch(member, evidence)
@@ -339,6 +337,8 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
             return None
     if crash.fault is StartFault.LOST_DATA and member.entry and not member.entry.client_urls:
         return None if member.is_empty else crash  # it was added again
+    if crash.fault is StartFault.REMOVED and is_emptied_voter(member, evidence):
+        return None  # that was its first ID
     if crash.fault is StartFault.PORT and examination.listeners == ():
         return None
     if now_present(crash, member, evidence):
@@ -545,6 +545,8 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
     """Return why the member's data is unusable: foreign, of a removed member, damaged, or lost."""
     if sentence := foreign_data(member, evidence):
         return Crash("", StartFault.FOREIGN_DATA, sentence)
+    if is_emptied_voter(member, evidence):
+        return lost_data(member)
     data = member.data
     listed_ids = {as_hex(entry.id) for entry in entries_of(evidence)}
     if member.is_supported and data.member_id and data.member_id not in listed_ids:
@@ -587,9 +589,14 @@ def stored_entry(member: FailedMember, evidence: ClusterEvidence) -> MemberEntry
 
 
 def is_emptied_voter(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """Tell whether the cluster counts on this member, but its data has never held a write."""
+    """Tell whether a member that has run in the cluster has since started empty, under another ID.
+
+    Its options lead to the ID of its first start, which a rejoin or a rebuild has replaced.
+    """
     entry = stored_entry(member, evidence)
-    return member.has_no_write and entry is not None and bool(entry.client_urls)
+    if entry is None or not (entry.client_urls and member.has_no_write):
+        return False
+    return member.data.member_id not in ("", as_hex(entry.id))
 
 
 def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:

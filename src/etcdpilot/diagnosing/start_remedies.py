@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.data_remedies import LOOK_AT_ALL, adding, joining
+from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.hosts import ways_to_free_disk
 from etcdpilot.diagnosing.manager_steps import on_host, start_steps
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
@@ -12,6 +13,7 @@ from etcdpilot.diagnosing.start_faults import (
     FailedMember,
     denied_path,
     entries_of,
+    failed_members,
     is_full,
     is_unfounded,
     member_for,
@@ -40,12 +42,12 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import OBSTRUCTED, Fix
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.histories import histories_of
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 
 OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
-SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 
 
@@ -176,20 +178,47 @@ def copying_database(member: FailedMember) -> Remedy:
     )
 
 
+def on_deleted_files(evidence: ClusterEvidence) -> list[FailedMember]:
+    """Return the members that work, although their database or WAL was deleted."""
+    working = (each for each in failed_members(evidence) if each.works)
+    return [x for x in working if x.examination.is_detached and not x.examination.displaced]
+
+
+def rescuing_in_turn(member: FailedMember, evidence: ClusterEvidence) -> Fix:
+    """Advise on a member that works on deleted files, or let it wait for another such member.
+
+    One backup has the keys of all members with one history, and only one may stop at a time.
+    """
+    names = [each.name for each in on_deleted_files(evidence)]
+    is_split = len(histories_of(evidence.copies or answering_copies(evidence))) > 1
+    if member.name in names[1:] and not is_split:
+        return Fix(
+            f"Do not restart {listed(tuple(names[1:]))}: the steps for {names[0]} come first."
+        )
+    return Fix("Do not restart it.", saving(member, evidence), reattaching(member, evidence))
+
+
+def backup_name(member: FailedMember, evidence: ClusterEvidence) -> str:
+    """Return a name that the steps for the next member do not need: no backup is overwritten."""
+    has_next = len(on_deleted_files(evidence)) > 1
+    return f"before-repair-{member.name}.db" if has_next else "before-repair.db"
+
+
 def saving(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """Advise the copy first: it is quick, and works with every release."""
+    file = backup_name(member, evidence)
     if not member.examination.open_database:
-        return SAVE
+        return "First save the keys that it has now: " + Command("backup save {}", file)
     fetched = ", after you have fetched it to this machine:" if member.location.host else ":"
     if can_send_snapshot(member, evidence):
         then = Remedy(
             "Then save the keys that it has now:",
-            Command("backup save before-repair.db"),
+            Command("backup save {}", file),
             f"Only if that fails, make the backup from the copy{fetched}",
         )
     else:
         then = Remedy(f"A snapshot may hang with its release. Make a backup from the copy{fetched}")
-    convert = Command("recover data rescued.db --out before-repair.db", selects=False)
+    convert = Command("recover data rescued.db --out {}", file, selects=False)
     return Remedy(DEADLINE, copying_database(member), then, convert)
 
 
@@ -204,24 +233,32 @@ def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
 
 
 def with_new_files(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
-    """Advise how a member that runs on deleted files gets data on its disk again."""
-    can_spare = quorum_of(evidence).tolerance > 0
-    if evidence.managed and can_spare:
+    """Advise how a member that runs on deleted files gets data on its disk again.
+
+    It can rejoin only if whichever member leads can send it a snapshot.
+    """
+    others = [each for each in on_deleted_files(evidence) if each.name != member.name]
+    can_send = all(can_send_snapshot(each, evidence) for each in others)
+    can_rejoin = can_send and quorum_of(evidence).tolerance > 0
+    file = backup_name(member, evidence)
+    if evidence.managed and can_rejoin:
         return Remedy("Then replace it:", Command("member replace {}", member.name))
     if evidence.managed:
-        return Remedy("Then restore that backup:", Command("restore before-repair.db"))
+        return Remedy("Then restore that backup:", Command("restore {}", file))
     stop = evidence.manager_of(member.location.name).stop
-    if can_spare:
+    if can_rejoin:
         return Remedy(
-            "Then give it the data of the others, one member at a time. Stop it:",
+            f"{on_host(member)}, stop it:",
             Remedy(stop).on(member.name),
-            "Let it rejoin, before you stop the next:",
+            "This brings it back with all keys"
+            + (", and names the next member:" if others else ":"),
             Command("repair"),
         )
     return Remedy(
-        instruct("Then stop its clients, save it again, and stop all members.", Act.STOP_ALL),
+        "Writes after that backup will be lost. If there were any, stop the clients, and make it again.",
+        instruct("Then stop all members.", Act.STOP_ALL),
         "Rebuild the cluster from that backup:",
-        Command("repair --rebuild --backup before-repair.db"),
+        Command("repair --rebuild --backup {}", file),
     )
 
 
@@ -255,9 +292,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
         case StartFault.DISK_FAILS if member.examination.is_detached:
-            return Fix(
-                "Do not restart it.", saving(member, evidence), reattaching(member, evidence)
-            )
+            return rescuing_in_turn(member, evidence)
         case StartFault.DISK_FAILS:
             return Fix(
                 f"{there}, read the kernel's log. Copy {location.data} to another disk before you repair the file system.",

@@ -56,9 +56,7 @@ def test_a_restored_cluster_holds_what_the_snapshot_holds_under_a_new_identity(
     assert after["id"] != before["id"]
     assert after["revision"] > 1_000_000_000
     cluster.old_data_is_there()
-    assert len(cluster.renamed_data_directories()) == 3 and all(
-        each in said for each in cluster.renamed_data_directories()
-    )
+    assert len(cluster.renamed_data_directories()) == 3 and "etcdpilot undo " in said
 
 
 def test_a_restore_that_was_killed_at_any_step_is_finished_by_the_same_command(

@@ -125,6 +125,11 @@ class Manager:
         return False
 
     @property
+    def namespace(self) -> str:
+        """Where the names of its members are unique, or "" if they are hosts."""
+        return ""
+
+    @property
     def by_design(self) -> frozenset[str]:
         """The codes of findings that describe how it sets up every cluster."""
         return frozenset()

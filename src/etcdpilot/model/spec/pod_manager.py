@@ -109,6 +109,10 @@ class InPods(Manager):
         return True
 
     @property
+    def namespace(self) -> str:
+        return self.kubectl.namespace
+
+    @property
     def by_design(self) -> frozenset[str]:
         return frozenset({"CLU-029"})  # the names of Services resolve only in the cluster
 

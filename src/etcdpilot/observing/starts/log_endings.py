@@ -200,6 +200,8 @@ def begins_run(line: str, before: EtcdRun, since_fatal: int) -> bool:
         return True
     if SERVES.search(line):
         return bool(before.crashes or before.was_stopped) and not failure_in(before.account)
+    if "server is stopping" in line:  # ends the long shutdown of a member that was removed
+        return False
     return bool(before.crashes and since_fatal > FRAMES and FATAL.search(line))
 
 

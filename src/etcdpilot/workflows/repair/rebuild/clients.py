@@ -84,7 +84,7 @@ def advice_afterwards(
         )
     if choice and choice.clients.after_restore:
         yield Remedy(*choice.clients.after_restore)
-    if site.evidence is None or site.evidence.pods:
+    if site.evidence is None or site.rules.stops_together:  # then no old member starts alone
         return
     manager = site.evidence.manager
     left_out = (choice.left_out if choice else ()) or tuple(lost)
