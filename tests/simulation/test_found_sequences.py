@@ -110,6 +110,19 @@ def test_a_voter_that_an_interrupted_command_has_promoted_starts_after_down(begi
     assert user.world.leader
 
 
+def test_after_down_the_diagnosis_names_it_and_advises_a_start(begin):
+    user = begin()
+    user.type("down")
+    for command in ("status", "doctor"):
+        result = user.type(command)
+        assert "The last change from here was `etcdpilot down`" in result.text
+        assert "unknown" not in result.text and "repair" not in result.text
+    assert user.type_literally(followable(user, result)[0]).code == 0
+    for member in range(3):
+        fault(user, "stop", member)
+    assert "The last change" not in user.type("doctor").text
+
+
 def test_the_next_cluster_resumes_the_failover_that_a_destroyed_one_has_paused(begin):
     user = begin(consumers=True)
     user.type("restart", killed_at="pause the automatic failover")

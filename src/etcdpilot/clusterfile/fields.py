@@ -340,6 +340,8 @@ def digest_or_published(text: str) -> str:
 def store(text: str) -> str:
     """Where snapshots go: `/srv/backup`, `file:///srv/backup`, `s3://bucket/prefix`."""
     text = f"file://{text}" if text.startswith("/") else text
+    if "://" in text and any(each.isspace() for each in no_secret(text)):
+        raise ValueError(f"{shown(text)} has a space; choose a name without one")
     rule = "write /path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix; credentials are not allowed here"
     return matched(STORE, no_secret(text), "a store", rule)
 

@@ -46,7 +46,7 @@ COLOURS = {
 QUESTIONS = {
     HealthQuestion.SERVICE: "Does it serve?",
     HealthQuestion.CLIENTS: "Can clients get there?",
-    HealthQuestion.DATA: "Is it the data that it had?",
+    HealthQuestion.DATA: "Has it kept its data?",
     HealthQuestion.RESTART: "Will it survive a restart?",
     HealthQuestion.RESTORE: "Can it be restored?",
 }
@@ -132,6 +132,8 @@ def evidence_texts(diagnosis: Diagnosis, findings: Sequence[str], *, details: bo
     from etcdpilot.console.member_blocks import block_texts
     from etcdpilot.diagnosing.member_blocks import member_blocks
 
+    if not details and diagnosis.findings and diagnosis.findings[0].is_intended:
+        return []
     evidence, is_unknown = diagnosis.evidence, is_cause_unknown(diagnosis.findings)
     blocks, above = member_blocks(evidence), " ".join(" ".join(findings).split())
     texts = list(

@@ -16,7 +16,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standings_of_voters,
 )
 from etcdpilot.diagnosing.membership import is_hung, lacks_cause, reason, restart_advice, why_down
-from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.facts import LOST_QUORUM, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
@@ -26,6 +26,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 from etcdpilot.model.state.member_state import Standing, described
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.units import time_text
 
 
 def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -70,6 +71,9 @@ def all_down(evidence: ClusterEvidence) -> Finding:
     what, first_todo = f"No {kind} answers. {reasons}.", next(iter(todo.values()), "")
     finding = Finding.critical("CLU-022", CLUSTER, what, "", first_todo)
     is_unexplained = all(lacks_cause(each, evidence) for each in evidence.members)
+    if is_unexplained and evidence.down_at:
+        why = f"The last change from here was {mention('down')}, at {time_text(evidence.down_at)}."
+        return replace(finding, why=why, is_intended=True)
     return replace(finding, lacks_cause=is_unexplained)
 
 

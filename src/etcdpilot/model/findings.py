@@ -75,6 +75,7 @@ class Finding:
     # The part of `what` that explains a symptom, for a reader who has just been told the symptom.
     reason: str = field(default="", compare=False)
     lacks_cause: bool = field(default=False, compare=False)  # it says that a member fails, not why
+    is_intended: bool = field(default=False, compare=False)  # a command was meant to cause it
     is_recorded: bool = field(default=False, compare=False)  # by the timer, and not seen now
 
     @property

@@ -315,10 +315,11 @@ def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
 def next_action(step: NextStep) -> Remedy:
     """Return the advice to print for a step: `repair`, in place of the commands it would run.
 
-    A step that `repair` cannot take, or whose remedy names it already, keeps its own remedy.
+    A step that `repair` cannot take, or whose remedy names it already, keeps its own remedy. So
+    does the start after `down`, since nothing is broken.
     """
     repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
-    return repair if is_by_hand(step) else step.remedy
+    return repair if is_by_hand(step) and not step.cause.is_intended else step.remedy
 
 
 def covers(step: NextStep | None, finding: Finding) -> bool:

@@ -146,6 +146,12 @@ def runs(root: Path, most: int = KEPT) -> Iterator[RecordedRun]:
             yield found
 
 
+def stopped_by_down(root: Path) -> datetime | None:
+    """Return when `down` has ended, if it was the last run and has succeeded."""
+    last = next(runs(root, 1), None)
+    return last.ended if last and last.succeeded and last.command == "down" else None
+
+
 def read_run(root: Path, name: str) -> RecordedRun | None:
     """None if there is no such run, or if another release has written it in another form."""
     if NAME.fullmatch(name) is None:

@@ -110,3 +110,9 @@ def test_values_in_the_wrong_unit_are_spelled_out():
     assert "12 minutes" in warnings["tls.lifetime.leaf"]
     assert "is 8 bytes" in warnings["etcd.options.quota-backend-bytes"]
     assert "8589934592" in warnings["etcd.options.quota-backend-bytes"]
+
+
+@pytest.mark.parametrize("store", ["/srv/etcd backups", "s3://bucket/etcd backups"])
+def test_a_store_with_a_space_is_refused_for_that(store):
+    with pytest.raises(ValueError, match="has a space"):
+        fields.store(store)

@@ -361,6 +361,7 @@ class ClusterEvidence:
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
+    down_at: datetime | None = None  # if the last change from this machine was `down`
     past: PastData | None = None  # only if a quorum serves
     logs: tuple[RecentLog, ...] = ()
     lost_probes: tuple[tuple[str, LostMemberProbes], ...] = ()  # by NAME=PEER-URL, of unread hosts

@@ -48,6 +48,7 @@ from etcdpilot.observing.members.membership import first_inquiry, known_members,
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.state.records import IMPORTING
+from etcdpilot.state.runs import stopped_by_down
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_managed_starts
 from etcdpilot.workflows.change.inventory import Inventory, is_in_doubt, with_copies
@@ -292,6 +293,7 @@ async def observe_cluster(
         with_consumers(with_recorded_members(evidence, context.wanted.roster, recorded), texts),
         managed=True,
         stops=tuple((name, at) for name, at in recorded.stops if name in stopped_members(inputs)),
+        down_at=None if observed.etcd.answers else stopped_by_down(context.state.root),
         wanted=context.wanted,
         shown_manager=context.wanted.manager,
         hosts=hosts_as_evidence(context.wanted, hosts),
