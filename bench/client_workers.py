@@ -25,7 +25,7 @@ import grpc.aio
 from etcdpilot import Client, SyncClient
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.keys import prefix_end
-from etcdpilot.etcd.methods import PUT, RANGE, WATCH
+from etcdpilot.etcd.transport.methods import PUT, RANGE, WATCH
 
 KEY, VALUE = b"bench", b"x" * 100
 STUB = "a bare gRPC stub"

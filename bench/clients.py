@@ -26,8 +26,8 @@ from bench.budgets import Budget
 from bench.client_workers import ASYNCIO, CALLS, KEY, STUB, THREADS, VALUE, WATCHES, watched_by
 from bench.harness import Report, command_line, in_turns, scratch
 from etcdpilot import Client, Put, Txn
-from etcdpilot.etcd.methods import TXN
-from etcdpilot.etcd.txn import request_of
+from etcdpilot.etcd.api.txn import request_of
+from etcdpilot.etcd.transport.methods import TXN
 from lab.support.local.etcd_clients import leader_of
 from lab.support.local.raw_etcd import RawCluster, found_binaries
 

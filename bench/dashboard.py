@@ -25,7 +25,7 @@ from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch, timed, wait_for
 from bench.local_cluster import Etcdctl, add_etcd_option, etcd_words
 from etcdpilot import Client, Put
-from etcdpilot.etcd.channels import Tls
+from etcdpilot.etcd.transport.channels import Tls
 from lab.support.browser import browser
 from lab.support.local.changing import Cluster
 from lab.support.local.dashboard_server import ONLY_LOOPBACK, Server

@@ -23,7 +23,7 @@ from pathlib import Path
 import grpc
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import methods
+from etcdpilot.etcd.transport import methods
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import ENDPOINT_SLICE, POD, SECRET, KubeObject

@@ -31,9 +31,9 @@ from bench.harness import (
     scratch,
 )
 from bench.snapshots import TLS_FILES
-from etcdpilot.etcd.channels import Tls
+from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.txn import Put
+from etcdpilot.etcd.transport.channels import Tls
 from lab.support.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
 from lab.support.local.snapshot_lab import fill_in_bulk
 

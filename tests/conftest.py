@@ -12,7 +12,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
+from etcdpilot.etcd.transport.probe_deadlines import SCALE_VARIABLE
 from lab.support import forking
 from lab.support.etcd_versions import usual_etcd
 from lab.support.extent import FULL, LONG, QUICK, SEED, examples

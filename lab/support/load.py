@@ -24,9 +24,9 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.errors import EtcdpilotError
 
 PREFIX = "/etcdpilot/load/"

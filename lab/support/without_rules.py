@@ -9,7 +9,9 @@ from dataclasses import replace
 
 from etcdpilot.__main__ import run
 from etcdpilot.catalog import lookup
-from etcdpilot.diagnosing import identity, membership, rules, start_faults
+from etcdpilot.diagnosing import rules
+from etcdpilot.diagnosing.faults import start_faults
+from etcdpilot.diagnosing.members import identity, membership
 from etcdpilot.model.reports.evidence import ClusterEvidence
 
 SYMPTOMS = (*identity.RULES, membership.down, membership.without_majority, membership.never_started)

@@ -16,7 +16,7 @@ _PLACES = {
     "SyncClient": "etcd.sync_client",
     "connect": "etcd.client_factory",
     "connect_sync": "etcd.client_factory",
-    "Tls": "etcd.channels",
+    "Tls": "etcd.transport.channels",
     "EtcdError": "etcd.errors",
     "Unavailable": "etcd.errors",
     "UnknownOutcome": "etcd.errors",
@@ -25,22 +25,22 @@ _PLACES = {
     "Denied": "etcd.errors",
     "Compacted": "etcd.errors",
     "Lost": "etcd.errors",
-    "If": "etcd.txn",
-    "Get": "etcd.txn",
-    "Put": "etcd.txn",
-    "Delete": "etcd.txn",
-    "Txn": "etcd.txn",
-    "SortBy": "etcd.txn",
-    "Held": "etcd.claims",
-    "Mirror": "etcd.copies",
+    "If": "etcd.api.txn",
+    "Get": "etcd.api.txn",
+    "Put": "etcd.api.txn",
+    "Delete": "etcd.api.txn",
+    "Txn": "etcd.api.txn",
+    "SortBy": "etcd.api.txn",
+    "Held": "etcd.recipes.claims",
+    "Mirror": "etcd.recipes.copies",
     "KeyValue": "libs.key_value",
     "EventType": "model.etcd.answers",
     "WatchEvent": "model.etcd.answers",
     "WatchProgress": "model.etcd.answers",
-    "Watcher": "etcd.watch",
+    "Watcher": "etcd.api.watch",
     "SyncWatcher": "etcd.sync_client",
     "SyncMirror": "etcd.sync_client",
-    "KeptLease": "etcd.keep_alive",
+    "KeptLease": "etcd.api.keep_alive",
     "Endpoint": "etcd.endpoints",
     "OutOfSpace": "etcd.errors",
     "Header": "model.etcd.answers",
@@ -64,12 +64,17 @@ _PLACES = {
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from etcdpilot.etcd.api.keep_alive import KeptLease as KeptLease
+    from etcdpilot.etcd.api.txn import Delete as Delete
+    from etcdpilot.etcd.api.txn import Get as Get
+    from etcdpilot.etcd.api.txn import If as If
+    from etcdpilot.etcd.api.txn import Put as Put
+    from etcdpilot.etcd.api.txn import SortBy as SortBy
+    from etcdpilot.etcd.api.txn import Txn as Txn
+    from etcdpilot.etcd.api.watch import Watcher as Watcher
     from etcdpilot.etcd.asyncio_client import Client as Client
-    from etcdpilot.etcd.channels import Tls as Tls
-    from etcdpilot.etcd.claims import Held as Held
     from etcdpilot.etcd.client_factory import connect as connect
     from etcdpilot.etcd.client_factory import connect_sync as connect_sync
-    from etcdpilot.etcd.copies import Mirror as Mirror
     from etcdpilot.etcd.endpoints import Endpoint as Endpoint
     from etcdpilot.etcd.errors import Compacted as Compacted
     from etcdpilot.etcd.errors import Denied as Denied
@@ -80,17 +85,12 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.errors import Rejected as Rejected
     from etcdpilot.etcd.errors import Unavailable as Unavailable
     from etcdpilot.etcd.errors import UnknownOutcome as UnknownOutcome
-    from etcdpilot.etcd.keep_alive import KeptLease as KeptLease
+    from etcdpilot.etcd.recipes.claims import Held as Held
+    from etcdpilot.etcd.recipes.copies import Mirror as Mirror
     from etcdpilot.etcd.sync_client import SyncClient as SyncClient
     from etcdpilot.etcd.sync_client import SyncMirror as SyncMirror
     from etcdpilot.etcd.sync_client import SyncWatcher as SyncWatcher
-    from etcdpilot.etcd.txn import Delete as Delete
-    from etcdpilot.etcd.txn import Get as Get
-    from etcdpilot.etcd.txn import If as If
-    from etcdpilot.etcd.txn import Put as Put
-    from etcdpilot.etcd.txn import SortBy as SortBy
-    from etcdpilot.etcd.txn import Txn as Txn
-    from etcdpilot.etcd.watch import Watcher as Watcher
+    from etcdpilot.etcd.transport.channels import Tls as Tls
     from etcdpilot.libs.key_value import KeyValue as KeyValue
     from etcdpilot.model.etcd.answers import Access as Access
     from etcdpilot.model.etcd.answers import Alarm as Alarm

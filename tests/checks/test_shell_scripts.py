@@ -19,16 +19,17 @@ import pytest
 
 import etcdpilot
 from etcdpilot.clusterfile.load import load
-from etcdpilot.hosts import lock, member_data
-from etcdpilot.hosts.old_systems import portable
-from etcdpilot.hosts.shell_words import PREAMBLE
+from etcdpilot.hosts import lock
+from etcdpilot.hosts.data_directory import member_data
+from etcdpilot.hosts.scripts.old_systems import portable
+from etcdpilot.hosts.scripts.shell_words import PREAMBLE
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.observing.installed import containers
 from etcdpilot.rendering import consumer_commands, patroni_commands
 from etcdpilot.rendering.guard import guard_text
 from etcdpilot.rendering.local_script import local_script
-from etcdpilot.workflows.repair.embedded import PUBLISH
+from etcdpilot.workflows.repair.foreign.embedded import PUBLISH
 from tests.checks.shell_sources import Source, script_runners, sources_in
 
 SHELLCHECK = Path(sys.executable).with_name("shellcheck")
@@ -50,10 +51,10 @@ TEMPLATES = (consumer_commands.__name__, patroni_commands.__name__)
 # By module, the beginnings of strings that only look like a script.
 NOT_SCRIPTS = {
     "cli.env": ("export PATH=", " ETCDCTL_PASSWORD="),  # for the user's shell
-    "console.plans": ("eval ",),  # likewise
+    "console.changing.plans": ("eval ",),  # likewise
     "features.monitor.rules": ("",),  # templates of Prometheus
     "features.operator.manifests": ("--metrics-address=",),  # the kubelet expands it
-    "hosts.shell_words": ("'\"$n",),  # a quoted newline
+    "hosts.scripts.shell_words": ("'\"$n",),  # a quoted newline
     "lint.unit_rules": ("Remove redirections",),
     "rendering.guard": ("wal=",),  # an edit of its script
 }

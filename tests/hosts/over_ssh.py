@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.interface import HostQuery
-from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.spec.files import FileToWrite
 from lab.hosts import Lab

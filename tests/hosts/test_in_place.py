@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdpilot.diagnosing.option_edits import change_options, target_of
+from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.plans.events import Done

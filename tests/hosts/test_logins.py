@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts import sudo_password
+from etcdpilot.hosts.connection import sudo_password
 from etcdpilot.model.errors import HostFailed
 from lab.hosts.company_servers import SUDO_PASSWORD, ask_for_sudo_password
 from lab.hosts.host_packages import install_on_demand

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.foreign_member import RESTART_POD
+from etcdpilot.hosts.foreign.foreign_member import RESTART_POD
+from etcdpilot.hosts.foreign.kubeadm_config import read_config
 from etcdpilot.hosts.interface import Binaries
-from etcdpilot.hosts.kubeadm_config import read_config
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.files import FileToWrite
 from lab.hosts import Lab

@@ -2,7 +2,7 @@
 
 import random
 
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.installations import units_of
 from lab.hosts.installations.foreign_layouts import FORMING, Layout, listening

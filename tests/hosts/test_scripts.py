@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts import write
 from etcdpilot.hosts.interface import Binaries
+from etcdpilot.hosts.scripts import write
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.observation import DataObservation

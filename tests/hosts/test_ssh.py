@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.login import CONNECTION_OPTIONS
+from etcdpilot.hosts.connection.login import CONNECTION_OPTIONS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import HostKeys
 from etcdpilot.model.spec.files import FileToWrite
@@ -241,7 +241,9 @@ async def test_a_host_that_stops_answering_ends_the_command_with_an_error(
     at_controller: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     quick = {"keepalive_interval": 0.2, "keepalive_count_max": 2}
-    monkeypatch.setattr("etcdpilot.hosts.login.CONNECTION_OPTIONS", {**CONNECTION_OPTIONS, **quick})
+    monkeypatch.setattr(
+        "etcdpilot.hosts.connection.login.CONNECTION_OPTIONS", {**CONNECTION_OPTIONS, **quick}
+    )
     async with over_ssh(at_controller) as host:
         await host.look(question())
         at_controller.isolate("h1")
@@ -259,7 +261,7 @@ async def test_a_copy_lasts_while_the_host_reads_and_fails_when_it_stops(
     async with over_ssh(at_controller) as host:
         rest = await host.shell.run("copying", slowly, stdin=pieces, patience=5)
         assert int(rest) == 24 << 20
-        monkeypatch.setattr("etcdpilot.hosts.running_script.STALLED_SECONDS", 0.5)
+        monkeypatch.setattr("etcdpilot.hosts.connection.running_script.STALLED_SECONDS", 0.5)
         with pytest.raises(HostFailed) as failed:
             await host.shell.run("copying", "sleep 60", stdin=pieces, patience=600)
         assert "stalled" in failed.value.why

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpilot.hosts.static_pods import STOP_CONTROL_PLANE, STOP_ETCD
+from etcdpilot.hosts.foreign.static_pods import STOP_CONTROL_PLANE, STOP_ETCD
 from etcdpilot.model.spec.managers import MANIFEST
 from lab.hosts.installations.distributions import second_address
 from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm

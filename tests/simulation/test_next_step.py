@@ -6,7 +6,7 @@ import re
 import pytest
 
 from etcdpilot.observing.members import cluster
-from etcdpilot.workflows.repair.own_members import OwnMembers
+from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from lab.generators.simulate.actions import edit, fault, lose_state
 from lab.generators.simulate.disasters import downgrade
 from lab.generators.simulate.health import why_unhealthy

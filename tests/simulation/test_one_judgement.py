@@ -8,7 +8,7 @@ from html import unescape
 
 import pytest
 
-from etcdpilot.console.endpoints import ExternalCluster, opened
+from etcdpilot.console.selecting.endpoints import ExternalCluster, opened
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News

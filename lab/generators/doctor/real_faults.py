@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity

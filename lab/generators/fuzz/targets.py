@@ -13,7 +13,7 @@ from random import Random
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint.command import as_text
 from etcdpilot.files import user_files
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets

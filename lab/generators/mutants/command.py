@@ -43,7 +43,7 @@ NEAREST_TESTS = (
     "tests/unit/workflows",
     "tests/unit/backups",
     "tests/unit/model",
-    "tests/unit/console/test_repair_questions.py",
+    "tests/unit/console/changing/test_repair_questions.py",
     "tests/unit/observing/test_containers.py",
     "tests/unit/hosts/test_unusual_hosts.py",
     "tests/scenarios",

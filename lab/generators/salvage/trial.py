@@ -10,7 +10,7 @@ import random
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from etcdpilot.console.salvage import UNCHECKED, salvaged_file_text
+from etcdpilot.console.recovery.salvage import UNCHECKED, salvaged_file_text
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file

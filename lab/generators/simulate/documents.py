@@ -8,21 +8,13 @@ import json
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.cli import up
-from etcdpilot.console import (
-    advice,
-    backups,
-    diagnosis,
-    documents,
-    errors,
-    external_members,
-    maintenance,
-    plans,
-    status,
-    text,
-)
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console import advice, documents, errors, text
+from etcdpilot.console.changing import plans
+from etcdpilot.console.findings import diagnosis, status
 from etcdpilot.console.repair import report
 from etcdpilot.console.repair import terminal as repair_terminal
+from etcdpilot.console.results import backups, external_members, maintenance
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model import advice as advice_model
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.advice_json import remedy_fields

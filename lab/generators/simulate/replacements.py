@@ -25,9 +25,12 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.applying import outside_signer
 from etcdpilot.console.repair.heartbeat import Heartbeat
-from etcdpilot.etcd import connections, dialer, fast_stream, v2_api
-from etcdpilot.hosts import consumer_host, install, lost_host_watch, ssh, wal_extent
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.etcd.transport import connections, dialer, fast_stream
+from etcdpilot.etcd.v2 import v2_api
+from etcdpilot.hosts import consumer_host, lost_host_watch, ssh
+from etcdpilot.hosts.data_directory import wal_extent
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.setup import install
 from etcdpilot.kube import api_factory, port_forward
 from etcdpilot.libs import prompts
 from etcdpilot.libs.salvage import pipeline

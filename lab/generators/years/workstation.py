@@ -16,7 +16,7 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from etcdpilot.console import as_root
+from etcdpilot.console.changing import as_root
 from etcdpilot.files import permissions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context import cluster_file

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
+from etcdpilot.etcd.transport.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.hosts.processes import all_processes
 from lab.support import forking
 from lab.support.etcd_versions import usual_etcd

@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.etcd.api.txn import Delete, Put
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.txn import Delete, Put
 from lab.support.local.raw_etcd import Binaries, RawCluster
 
 

@@ -123,7 +123,7 @@ async def until_it_may_restart(
 
 async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:
     """From the text that is there now. The first one is kept in a file."""
-    from etcdpilot.hosts.kubeadm_config import read_config, write_config
+    from etcdpilot.hosts.foreign.kubeadm_config import read_config, write_config
     from etcdpilot.rendering.kubeadm_config import with_external_etcd
 
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)

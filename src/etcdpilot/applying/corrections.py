@@ -8,9 +8,9 @@ from etcdpilot.applying.members import PATIENCE
 from etcdpilot.applying.rollout_watch import watch_seconds
 from etcdpilot.applying.waits import time_for_data
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.foreign_member import STARTING, ForeignMember
+from etcdpilot.hosts.foreign.foreign_member import STARTING, ForeignMember
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.corrections import MemberCorrection

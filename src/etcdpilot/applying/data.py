@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.data_files import KEEP_COPY
+from etcdpilot.hosts.data_directory.data_files import KEEP_COPY
 from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import HostFailed, Refused

@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.waits import size_on_host, time_for_data
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.scripts.failed_start_scripts import GLANCE, arguments
+from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, HostFailed

@@ -36,7 +36,7 @@ from etcdpilot.observing.members.member_status import ask, ask_only
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.cluster import Cluster
+    from etcdpilot.etcd.api.cluster import Cluster
 
 PATIENCE = 60.0
 UNHEALTHY = "unhealthy cluster"  # the words of etcd
@@ -83,7 +83,7 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
     # The answer to the request may have been lost, and with it the client's own check.
     for entry in await entries(context.connection):
         if is_new(entry) and not (entry.is_learner or entry.name):
-            from etcdpilot.etcd.learners import added_as_voter  # with gRPC
+            from etcdpilot.etcd.api.learners import added_as_voter  # with gRPC
 
             raise added_as_voter(entry.id)
 

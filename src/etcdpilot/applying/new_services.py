@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.waits import answers
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.service_trial import service_problem
+from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileToWrite

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.restore_steps import complete
 from etcdpilot.applying.rotation import read_again
-from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.foreign import static_pods
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.directory import KeptPair
 

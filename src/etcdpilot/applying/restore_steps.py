@@ -35,7 +35,7 @@ from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.deleted_files import keep_open_files
+from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
 from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy

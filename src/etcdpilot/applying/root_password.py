@@ -10,7 +10,7 @@ from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.stand_in import StandIn
+from etcdpilot.hosts.setup.stand_in import StandIn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.etcd.versions import Version
@@ -24,7 +24,7 @@ from etcdpilot.state.users import digest_of, keep_root_password, note_login, pro
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.auth import Auth
+    from etcdpilot.etcd.api.auth import Auth
 
 NAME = "stand-in.etcdpilot.invalid"
 CLOCK_ERROR = timedelta(days=1)

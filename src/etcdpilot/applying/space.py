@@ -12,7 +12,7 @@ from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.errors import Compacted, EtcdError, Unavailable, UnknownOutcome
-from etcdpilot.etcd.failures import is_answer_lost
+from etcdpilot.etcd.transport.failures import is_answer_lost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed

@@ -47,7 +47,7 @@ from etcdpilot.state.users import (
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.auth import Auth
+    from etcdpilot.etcd.api.auth import Auth
 
 STILL_WORKS_SECONDS = 40.0  # Patroni asks etcd every 10 s
 TIMES = 10  # that the role root is taken back

@@ -13,8 +13,8 @@ from etcdpilot.drivers.host_facts import question_for, version_of
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.install import can_install_own, hash_in_advance, install_own
 from etcdpilot.hosts.interface import Binaries
+from etcdpilot.hosts.setup.install import can_install_own, hash_in_advance, install_own
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.versions import Version

@@ -16,7 +16,7 @@ from etcdpilot.backups.staged_backup import drafts_in
 from etcdpilot.backups.state_labels import with_origin
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.interface import Host
-from etcdpilot.hosts.snapshots import Listed, Receiver
+from etcdpilot.hosts.scripts.snapshots import Listed, Receiver
 from etcdpilot.libs.snapshot.values import Expected, Manifest
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed

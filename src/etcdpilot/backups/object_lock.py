@@ -8,7 +8,7 @@ import http.client
 import urllib.request
 from datetime import UTC, datetime
 
-from etcdpilot.etcd.outbound import open_url, outbound_context
+from etcdpilot.etcd.transport.outbound import open_url, outbound_context
 from etcdpilot.model.units import time_text
 
 SECONDS = 30

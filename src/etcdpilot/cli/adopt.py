@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.options import SSH_LOGIN, ca_key_option
+from etcdpilot.console.selecting.options import SSH_LOGIN, ca_key_option
 
 
 @click.command()
@@ -41,9 +41,9 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     The cluster may be broken, and hosts may be missing. Then it is read from its units,
     certificates and data, and `repair` can use the file.
     """
-    from etcdpilot.console.adoption import adoption_text
     from etcdpilot.console.advice import repeat_only_options, say
-    from etcdpilot.console.endpoints import ExternalCluster
+    from etcdpilot.console.results.adoption import adoption_text
+    from etcdpilot.console.selecting.endpoints import ExternalCluster
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.initial_retention import with_retention

@@ -4,11 +4,19 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
-from etcdpilot.console.endpoints import from_file
+from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
-from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT
+from etcdpilot.console.selecting.endpoints import from_file
+from etcdpilot.console.selecting.invocation import (
+    DIFF,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    YES,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.workflows.commands import changes

@@ -6,8 +6,8 @@ from typing import NoReturn
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, external_environment
-from etcdpilot.console.invocation import FILE, Invocation, shared
+from etcdpilot.console.selecting.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.selecting.invocation import FILE, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases.etcdctl import find_etcdctl, leave_to_user

@@ -4,9 +4,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.changes import maintain
+from etcdpilot.console.changing.changes import maintain
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
+from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 NOTHING = "Nothing to do: no database has much free space in it. To defragment anyway, pass --all."
 

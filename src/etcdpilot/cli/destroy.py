@@ -10,13 +10,17 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, select_cluster
-from etcdpilot.console.dialog import Terminal, cluster_and_place, confirm_name
+from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
+from etcdpilot.console.changing.way_back import way_back_document
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import yes_i_mean
+from etcdpilot.console.selecting.cluster_selection import (
+    LOCAL_FOLDER,
+    NoClusterFile,
+    select_cluster,
+)
+from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.options import yes_i_mean
 from etcdpilot.console.text import wrapped
-from etcdpilot.console.way_back import way_back_document
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.way_back import WayBack, by_restore

@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.units import plural
 

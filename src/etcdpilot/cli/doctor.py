@@ -7,9 +7,9 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import (
+from etcdpilot.console.selecting.cluster_queries import find_diagnosis
+from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
     FILE,
     OUTPUT,
@@ -60,7 +60,7 @@ def doctor(
 
     Works with every etcd cluster. Without a cluster file, pass --host or --endpoints, except on a
     machine that has a member. Exits with 1 if a finding has the severity `error` or `critical`."""
-    from etcdpilot.console import diagnosis as texts
+    from etcdpilot.console.findings import diagnosis as texts
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
@@ -74,12 +74,12 @@ def doctor(
         asyncio.run(texts.watch(diagnose, as_json=call.wants_json, details=details))
     diagnosis = asyncio.run(diagnose(None))
     if report is not None:
-        from etcdpilot.console.diagnosis_report import write_report
+        from etcdpilot.console.findings.diagnosis_report import write_report
 
         write_report(diagnosis, report)
     if call.wants_json:
-        from etcdpilot.console.diagnosis_json import diagnosis_document
         from etcdpilot.console.documents import dump
+        from etcdpilot.console.findings.diagnosis_json import diagnosis_document
 
         click.echo(dump(diagnosis_document(diagnosis)))
     else:

@@ -9,12 +9,16 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import format_for
-from etcdpilot.console.cluster_selection import LOCAL_FOLDER, require_no_member, select_cluster
-from etcdpilot.console.dialog import Terminal, cluster_and_place, confirm_name
+from etcdpilot.console.changing.changes import format_for
+from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import MEANT
+from etcdpilot.console.selecting.cluster_selection import (
+    LOCAL_FOLDER,
+    require_no_member,
+    select_cluster,
+)
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.options import MEANT
 from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:

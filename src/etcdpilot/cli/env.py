@@ -7,9 +7,9 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.endpoints import ExternalCluster, external_environment
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
+from etcdpilot.console.selecting.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT

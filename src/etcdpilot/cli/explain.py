@@ -5,8 +5,8 @@ import re
 
 import click
 
-from etcdpilot.console.completion import complete_codes
-from etcdpilot.console.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.completion import complete_codes
+from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
 
 CODE = re.compile(r"\[?[A-Za-z]+-?\d+\]?")
 PATH = re.compile(r"-|[^\s:=]*[./][^\s:]*|[^:\n]*\.(?:log|txt|gz)")
@@ -32,7 +32,7 @@ def explain(call: Invocation, code: str | None) -> None:
         explain_messages(call, code)
         return
 
-    from etcdpilot.console import explanations
+    from etcdpilot.console.findings import explanations
     from etcdpilot.model.codes.codes import EXPLANATIONS
 
     if code is None:
@@ -46,8 +46,8 @@ def explain(call: Invocation, code: str | None) -> None:
 
 def explain_messages(call: Invocation, text: str) -> None:
     from etcdpilot.catalog.log_summary import LogSummary
-    from etcdpilot.console.explanations import find_code
-    from etcdpilot.console.log_explanations import show_summary
+    from etcdpilot.console.findings.explanations import find_code
+    from etcdpilot.console.findings.log_explanations import show_summary
     from etcdpilot.files.log_files import read_log
 
     if os.path.lexists(text) or PATH.fullmatch(text):

@@ -5,9 +5,9 @@ import sys
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console import status as looks
-from etcdpilot.console.cluster_queries import look_at_health, run_check
-from etcdpilot.console.invocation import (
+from etcdpilot.console.findings import status as looks
+from etcdpilot.console.selecting.cluster_queries import look_at_health, run_check
+from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
     FILE,
     OUTPUT,

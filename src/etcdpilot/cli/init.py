@@ -6,7 +6,7 @@ import click
 
 from etcdpilot.console.advice import warn
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.options import SSH_LOGIN, etcd_image_option
+from etcdpilot.console.selecting.options import SSH_LOGIN, etcd_image_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version

@@ -6,7 +6,7 @@ from dataclasses import asdict
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 
 
 @click.command()
@@ -20,7 +20,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 )
 def journal(call: Invocation, last: int) -> None:
     """Show what was done to the cluster, when, and by whom. Times are in UTC."""
-    from etcdpilot.console.journal import journal_lines
+    from etcdpilot.console.results.journal import journal_lines
     from etcdpilot.workflows.change.journal import history_of
 
     chosen = call.select_cluster(needs_hosts=False)

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.completion import complete_members
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, opened, print_note
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.completion import complete_members
+from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, opened, print_note
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.sentences import clean
 

@@ -18,7 +18,7 @@ from etcdpilot import __version__
 from etcdpilot.console import conventions
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.console.secret_arguments import require_no_secrets
-from etcdpilot.etcd.probe_deadlines import probe_scale
+from etcdpilot.etcd.transport.probe_deadlines import probe_scale
 from etcdpilot.files.permissions import leave_shared_cache
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.progress import DownloadProgress, listener, report, route_listener
@@ -222,7 +222,7 @@ main.params += conventions.COMMON_OPTIONS
 def conclude(ctx: click.Context, result: object, /, **options: object) -> object:
     """Print a dry run. A change that leaves the cluster unhealthy never exits with 0."""
     if "dry run" in ctx.obj:
-        from etcdpilot.console.changes import show_dry_run
+        from etcdpilot.console.changing.changes import show_dry_run
 
         show_dry_run(*ctx.obj.pop("dry run"))
     if ctx.obj["unhealthy"] is not None:
@@ -237,9 +237,9 @@ def show_route(line: str) -> None:
 
 
 def show_progress(progress: DownloadProgress | None) -> None:
-    if progress is None and "etcdpilot.console.progress" not in sys.modules:
+    if progress is None and "etcdpilot.console.changing.progress" not in sys.modules:
         return  # nothing was shown
-    from etcdpilot.console.progress import DISPLAY
+    from etcdpilot.console.changing.progress import DISPLAY
 
     DISPLAY(progress)
 
@@ -311,7 +311,7 @@ def end_interrupted(call: dict[str, object]) -> int:
 
 
 def stopped_text() -> str:
-    dialog = sys.modules.get("etcdpilot.console.dialog")
+    dialog = sys.modules.get("etcdpilot.console.changing.dialog")
     if dialog is not None and dialog.Terminal.is_asking:
         return "Stopped before you answered. This was not carried out."
     return "Stopped. Run the same command again to continue."

@@ -11,15 +11,20 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console import external_members as texts
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
-from etcdpilot.console.cluster_queries import look_at_status
-from etcdpilot.console.completion import complete_members
-from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, execute_on, if_managed
+from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
+from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import (
+from etcdpilot.console.results import external_members as texts
+from etcdpilot.console.selecting.cluster_queries import look_at_status
+from etcdpilot.console.selecting.completion import complete_members
+from etcdpilot.console.selecting.endpoints import (
+    AnyCluster,
+    ExternalCluster,
+    execute_on,
+    if_managed,
+)
+from etcdpilot.console.selecting.invocation import (
     CHANGES,
     DRY_RUN,
     ENDPOINTS,
@@ -29,7 +34,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
+from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -273,7 +278,7 @@ def start(call: Invocation, names: tuple[str, ...]) -> None:
 
 
 def managed_cluster(call: Invocation, command: str) -> SelectedCluster:
-    from etcdpilot.console.instead import instead_of
+    from etcdpilot.console.selecting.instead import instead_of
 
     if isinstance(cluster := call.choose_cluster(), SelectedCluster):
         return cluster

@@ -9,12 +9,16 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import change_cluster
-from etcdpilot.console.cluster_selection import NoClusterFile, place_for_file, select_cluster
-from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
+from etcdpilot.console.changing.changes import change_cluster
+from etcdpilot.console.changing.dialog import confirm, confirm_steps, wait_for_answer
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
-from etcdpilot.console.options import ca_key_option, etcd_image_option
+from etcdpilot.console.selecting.cluster_selection import (
+    NoClusterFile,
+    place_for_file,
+    select_cluster,
+)
+from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, checked_pods, shared
+from etcdpilot.console.selecting.options import ca_key_option, etcd_image_option
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

@@ -8,9 +8,11 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console import documents, plans
+from etcdpilot.console import documents
+from etcdpilot.console.changing import plans
+from etcdpilot.console.changing.plan_markdown import errors_in_markdown, plan_markdown
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import (
+from etcdpilot.console.selecting.invocation import (
     DIFF,
     FILE,
     OUTPUT_OR_MARKDOWN,
@@ -18,8 +20,7 @@ from etcdpilot.console.invocation import (
     shared,
     wants_details,
 )
-from etcdpilot.console.options import ALLOW_REVERT
-from etcdpilot.console.plan_markdown import errors_in_markdown, plan_markdown
+from etcdpilot.console.selecting.options import ALLOW_REVERT
 from etcdpilot.model.plans.plans import Plan
 
 

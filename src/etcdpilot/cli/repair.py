@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import invocation
 from etcdpilot.console.groups import flag
-from etcdpilot.console.options import TOOLS_IMAGE
-from etcdpilot.console.restores import DETAILS, LOST
+from etcdpilot.console.recovery.restores import DETAILS, LOST
+from etcdpilot.console.selecting import invocation
+from etcdpilot.console.selecting.options import TOOLS_IMAGE
 from etcdpilot.model.code_names import OPTION_NOT_HONOURED
 from etcdpilot.model.errors import EtcdpilotError, Refused
 
@@ -28,7 +28,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 
 def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | None) -> str | None:
     """Check the value of --backup: a path must exist, unless it names a kept copy."""
-    from etcdpilot.console.backup_stores import is_on_member
+    from etcdpilot.console.recovery.backup_stores import is_on_member
 
     return word if word is None or is_on_member(word) else str(PATH.convert(word, option, ctx))
 

@@ -2,9 +2,9 @@
 
 import click
 
-from etcdpilot.console.changes import maintain
-from etcdpilot.console.completion import complete_members
-from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.console.changing.changes import maintain
+from etcdpilot.console.selecting.completion import complete_members
+from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 
 

@@ -2,14 +2,14 @@
 
 import click
 
-from etcdpilot.console.backup_stores import store_option, with_keys
-from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment, revision_option
-from etcdpilot.console.options import MEANT
-from etcdpilot.console.restores import CONFIRMED, DETAILS, KEEP_REVISIONS, LOST
-from etcdpilot.console.state_copies import TRUST_STATE_COPY
+from etcdpilot.console.recovery.backup_stores import store_option, with_keys
+from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment, revision_option
+from etcdpilot.console.recovery.restores import CONFIRMED, DETAILS, KEEP_REVISIONS, LOST
+from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY
+from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.options import MEANT
 from etcdpilot.model.moments import PastMoment
 
 

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console import shared_state
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
-from etcdpilot.console.dialog import confirm
+from etcdpilot.console.changing.dialog import confirm
 from etcdpilot.console.groups import Verbs, flag, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
-from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, passphrase
+from etcdpilot.console.recovery.backup_stores import find_where, with_lineage, with_store
+from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY, believes, passphrase
+from etcdpilot.console.results import shared_state
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.workflows.context.dry_run import end_if_dry

@@ -6,11 +6,11 @@ import sys
 
 import click
 
-from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
-from etcdpilot.console.cluster_queries import judge_status, run_check
-from etcdpilot.console.endpoints import AnyCluster
-from etcdpilot.console.invocation import (
+from etcdpilot.console.findings import status as looks
+from etcdpilot.console.selecting.cluster_queries import judge_status, run_check
+from etcdpilot.console.selecting.endpoints import AnyCluster
+from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
     FILE,
     OUTPUT,

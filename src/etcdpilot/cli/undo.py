@@ -10,19 +10,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import invocation
 from etcdpilot.console.advice import repeat_only_options, say, selection
-from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.groups import flag, run_in_place
-from etcdpilot.console.options import MEANT, TOOLS_IMAGE
-from etcdpilot.console.restores import DETAILS, LOST
+from etcdpilot.console.recovery.restores import DETAILS, LOST
+from etcdpilot.console.selecting import invocation
+from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK, WOULD_LOSE_WRITES
 from etcdpilot.model.errors import Refused, SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.console.undo_events import History
+    from etcdpilot.console.recovery.undo_events import History
     from etcdpilot.model.reports.undo_events import UndoEvent
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
@@ -66,7 +66,7 @@ def undo(
     undone too. NAME is that of an event, or the path of a kept copy. Without it, the last event is
     undone. Selects the cluster as `repair` does.
     """
-    from etcdpilot.console.undo_events import history_document, history_of, history_text
+    from etcdpilot.console.recovery.undo_events import history_document, history_of, history_text
 
     if wal_dir and not data_dir:
         raise click.UsageError("--wal-dir needs --data-dir.")
@@ -168,7 +168,7 @@ def last_event(history: History) -> UndoEvent:
 
 def copy_to_go_back_to(event: UndoEvent, history: History, *, only_missing: bool) -> str:
     """Show the event, and name the copy with its data. Raise Refused if there is no way back."""
-    from etcdpilot.console.undo_events import age_of, summary_of
+    from etcdpilot.console.recovery.undo_events import age_of, summary_of
     from etcdpilot.model.reports.undo_events import EventKind
     from etcdpilot.model.reports.way_back import by_repair
 

@@ -11,13 +11,16 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
-from etcdpilot.console import cluster_selection, documents, plans, status
+from etcdpilot.console import documents
 from etcdpilot.console.advice import as_called
-from etcdpilot.console.changes import format_for
-from etcdpilot.console.dialog import Terminal, ignoring_closed_output
+from etcdpilot.console.changing import plans
+from etcdpilot.console.changing.changes import format_for
+from etcdpilot.console.changing.dialog import Terminal, ignoring_closed_output
+from etcdpilot.console.findings import status
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
-from etcdpilot.console.options import etcd_dir_option
+from etcdpilot.console.selecting import cluster_selection
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
+from etcdpilot.console.selecting.options import etcd_dir_option
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl

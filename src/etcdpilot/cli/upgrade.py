@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.changes import change_cluster, confirm_removals
+from etcdpilot.console.changing.changes import change_cluster, confirm_removals
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec
 

@@ -3,7 +3,7 @@
 import click
 
 from etcdpilot import __version__
-from etcdpilot.console.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
 
 
 @click.command()

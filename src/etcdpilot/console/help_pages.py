@@ -10,7 +10,7 @@ from etcdpilot.console.groups import spelling_of
 
 EXAMPLES = files("etcdpilot.console") / "examples.txt"
 SCREEN_LINES = 40
-SHARED_NAMES = ("own_", "external_")  # see `console.invocation`
+SHARED_NAMES = ("own_", "external_")  # see `console.selecting.invocation`
 SELECTORS = {
     "own_file": "-f/--file FILE",
     "external_hosts": "{} HOST…",

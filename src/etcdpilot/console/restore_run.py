@@ -13,25 +13,25 @@ from typing import Any
 import click
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
-from etcdpilot.console import plans
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import Finder, is_path, key_options
-from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.dialog import Terminal, confirm
-from etcdpilot.console.invocation import Invocation
-from etcdpilot.console.moments import chains_of, snapshot_or_moment
-from etcdpilot.console.repair.screen import RepairScreen
-from etcdpilot.console.repair.steps import PlanPrinter
-from etcdpilot.console.restores import (
+from etcdpilot.console.changing import plans
+from etcdpilot.console.changing.dialog import Terminal, confirm
+from etcdpilot.console.changing.way_back import way_back_document, way_back_text
+from etcdpilot.console.recovery.backup_stores import Finder, is_path, key_options
+from etcdpilot.console.recovery.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.recovery.restores import (
     backup_text,
     confirm_restore,
     print_ending,
     tasks_after_restore,
     tasks_text,
 )
-from etcdpilot.console.state_copies import believes, given_keys
+from etcdpilot.console.recovery.state_copies import believes, given_keys
+from etcdpilot.console.repair.screen import RepairScreen
+from etcdpilot.console.repair.steps import PlanPrinter
+from etcdpilot.console.selecting.cluster_selection import select_cluster
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, wrapped
-from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError

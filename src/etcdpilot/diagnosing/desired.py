@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from etcdpilot.diagnosing import backup_stream
-from etcdpilot.diagnosing.access import refused_login
+from etcdpilot.diagnosing.client_side.access import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     lost_data_finding,
@@ -13,8 +12,9 @@ from etcdpilot.diagnosing.cluster_state import (
     shared_places,
     standing,
 )
-from etcdpilot.diagnosing.data import active_alarms
-from etcdpilot.diagnosing.membership import obstacle
+from etcdpilot.diagnosing.database import backup_stream
+from etcdpilot.diagnosing.database.data import active_alarms
+from etcdpilot.diagnosing.members.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.code_names import (
     ALARM_COMES_FIRST,

@@ -3,9 +3,10 @@
 from datetime import datetime
 from typing import Any
 
-from etcdpilot.diagnosing import data, membership, returned
 from etcdpilot.diagnosing.cluster_state import has_steps_to_judge, with_workable_advice
-from etcdpilot.diagnosing.histories import with_histories
+from etcdpilot.diagnosing.database import data, returned
+from etcdpilot.diagnosing.database.histories import with_histories
+from etcdpilot.diagnosing.members import membership
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.status import Status

@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing import data, hosts, speed
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.past_data import with_lost_writes
+from etcdpilot.diagnosing.database import data
+from etcdpilot.diagnosing.database.past_data import with_lost_writes
+from etcdpilot.diagnosing.members import hosts, speed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known

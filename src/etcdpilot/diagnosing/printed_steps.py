@@ -5,11 +5,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import membership_of
-from etcdpilot.diagnosing.membership import is_left_behind, unlisted_members
-from etcdpilot.diagnosing.options import with_files
-from etcdpilot.diagnosing.pod_rules import with_pod_volumes
-from etcdpilot.diagnosing.start_faults import failed_members
-from etcdpilot.diagnosing.versions import versions_of
+from etcdpilot.diagnosing.faults.start_faults import failed_members
+from etcdpilot.diagnosing.members.membership import is_left_behind, unlisted_members
+from etcdpilot.diagnosing.members.options import with_files
+from etcdpilot.diagnosing.members.versions import versions_of
+from etcdpilot.diagnosing.pods.pod_rules import with_pod_volumes
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import (

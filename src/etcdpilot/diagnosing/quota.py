@@ -1,8 +1,8 @@
 """Says how the quota is raised on each platform: the edit, and the restart."""
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.option_edits import restart_with
-from etcdpilot.diagnosing.pod_faults import quota_of_chart
+from etcdpilot.diagnosing.pods.pod_faults import quota_of_chart
+from etcdpilot.diagnosing.wording.option_edits import restart_with
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION
 from etcdpilot.model.reports.evidence import ClusterEvidence

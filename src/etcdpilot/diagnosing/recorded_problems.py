@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.questions import service_answer
 from etcdpilot.diagnosing.rules import by_severity
+from etcdpilot.diagnosing.summary.questions import service_answer
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, rendered
 from etcdpilot.model.code_names import KEYS_DELETED, TASK_PROBLEM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity

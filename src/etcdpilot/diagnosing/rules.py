@@ -3,25 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing import (
-    access,
-    client_paths,
-    clients,
-    consumers,
-    contents,
-    data,
-    desired,
-    drift,
-    hosts,
-    identity,
-    membership,
-    options,
-    peer_urls,
-    peers,
-    returned,
-    speed,
-    versions,
-)
+from etcdpilot.diagnosing import desired
 from etcdpilot.diagnosing.causes import (
     merged,
     with_causes_first,
@@ -29,10 +11,23 @@ from etcdpilot.diagnosing.causes import (
     with_other_ca_first,
     without_accusing_others,
 )
+from etcdpilot.diagnosing.client_side import access, client_paths, clients, consumers
 from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with_workable_advice
-from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
-from etcdpilot.diagnosing.past_data import with_lost_writes
-from etcdpilot.diagnosing.pod_rules import with_pod_findings
+from etcdpilot.diagnosing.database import contents, data, returned
+from etcdpilot.diagnosing.database.histories import with_histories, without_choosing_starts
+from etcdpilot.diagnosing.database.past_data import with_lost_writes
+from etcdpilot.diagnosing.members import (
+    hosts,
+    identity,
+    membership,
+    options,
+    peer_urls,
+    peers,
+    speed,
+    versions,
+)
+from etcdpilot.diagnosing.pods import drift
+from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
 from etcdpilot.model.code_names import (
     FORCE_NEW_CLUSTER,
     MEMBER_DOWN,
@@ -108,12 +103,12 @@ def with_causes_on_hosts(findings: list[Finding], evidence: ClusterEvidence) -> 
 
         findings = with_mistakes(findings, evidence)
     if evidence.memory_kills:
-        from etcdpilot.diagnosing.memory_kills import with_memory_kills
+        from etcdpilot.diagnosing.managers.memory_kills import with_memory_kills
 
         findings = with_memory_kills(findings, evidence)
     hosts = (host.observed.value for host in evidence.hosts if isinstance(host.observed, Known))
     if any(host.node for host in hosts) or isinstance(evidence.manager, Kubeadm):
-        from etcdpilot.diagnosing.kubeadm_nodes import with_node_faults
+        from etcdpilot.diagnosing.managers.kubeadm_nodes import with_node_faults
 
         findings = with_node_faults(findings, evidence)
     return findings
@@ -127,15 +122,15 @@ def with_faults_of_working_members(
     None of them explains an outage.
     """
     if any(port.reach.is_closed for port in evidence.client_ports):
-        from etcdpilot.diagnosing.client_access import with_closed_ports
+        from etcdpilot.diagnosing.client_side.client_access import with_closed_ports
 
         findings = with_closed_ports(findings, evidence)
     if any(member.seen.blocked_containers for member in evidence.installed):
-        from etcdpilot.diagnosing.containers import blocked_by_members
+        from etcdpilot.diagnosing.managers.containers import blocked_by_members
 
         findings = [*blocked_by_members(evidence), *findings]
     if any(member.fails_its_check for member in evidence.installed):
-        from etcdpilot.diagnosing.health_checks import failing_checks
+        from etcdpilot.diagnosing.managers.health_checks import failing_checks
 
         findings = [*findings, *failing_checks(evidence)]
     if any(member.seen.next_start or member.obstacle for member in evidence.installed):
@@ -143,7 +138,7 @@ def with_faults_of_working_members(
 
         findings = with_restart_risks(findings, evidence)
     if evidence.edited_starts and evidence.desired and not evidence.desired.is_changing:
-        from etcdpilot.diagnosing.own_starts import failing_next_starts
+        from etcdpilot.diagnosing.members.own_starts import failing_next_starts
 
         findings = [*findings, *failing_next_starts(evidence)]
     return findings
@@ -178,8 +173,8 @@ def first_findings(evidence: ClusterEvidence) -> list[Finding]:
 def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Add the causes that logs, pods, data and files show, and put them before their symptoms."""
     if evidence.starts or evidence.servers:
-        from etcdpilot.diagnosing.embedded import with_embedded_outages
-        from etcdpilot.diagnosing.starts import with_failed_starts
+        from etcdpilot.diagnosing.failed_starts.starts import with_failed_starts
+        from etcdpilot.diagnosing.managers.embedded import with_embedded_outages
 
         findings = with_embedded_outages(with_failed_starts(findings, evidence), evidence)
     findings = with_pod_findings(findings, evidence)
@@ -204,7 +199,7 @@ def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) ->
         findings = membership.with_stops(findings, evidence)
         findings = with_faults_of_working_members(findings, evidence)
     if evidence.tunnels:
-        from etcdpilot.diagnosing.routes import with_missing_routes
+        from etcdpilot.diagnosing.client_side.routes import with_missing_routes
 
         findings = with_missing_routes(findings, evidence)
     return findings
@@ -223,12 +218,12 @@ def with_fitted_advice(findings: list[Finding], evidence: ClusterEvidence) -> li
     """Merge equal findings, add log events, and fit the advice to this cluster and its quorum."""
     findings = merged(with_workable_advice(findings, evidence), evidence)
     if any(member.engine or member.seen.container for member in evidence.installed):
-        from etcdpilot.diagnosing.containers import for_containers
+        from etcdpilot.diagnosing.managers.containers import for_containers
 
         findings = for_containers(findings, evidence)
     findings = by_severity(findings)
     if evidence.events:
-        from etcdpilot.diagnosing.log_events import with_log_events
+        from etcdpilot.diagnosing.members.log_events import with_log_events
 
         findings = with_log_events(findings, evidence)
     if has_steps_to_judge(findings, evidence):

@@ -25,8 +25,8 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restore_record import RestoreSource
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.failed_start_scripts import RunScript
-    from etcdpilot.hosts.stand_in import StandIn
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.setup.stand_in import StandIn
 
 
 class Driver(ABC):

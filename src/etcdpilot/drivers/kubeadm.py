@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from etcdpilot.drivers.host_facts import certificates
 from etcdpilot.drivers.systemd import SystemdDriver
-from etcdpilot.hosts import static_pods
+from etcdpilot.hosts.foreign import static_pods
 from etcdpilot.hosts.interface import HostQuery
-from etcdpilot.hosts.script_output import Answers, answers
+from etcdpilot.hosts.scripts.script_output import Answers, answers
 from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec import kubeadm

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.files.permissions import find_weakness
-from etcdpilot.hosts import v2_store
+from etcdpilot.hosts.data_directory import v2_store
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.interface import COPY_SECONDS
-from etcdpilot.hosts.probe_listener import listening_here
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.setup.probe_listener import listening_here
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.errors import SpecError
@@ -29,8 +29,8 @@ from etcdpilot.releases.local_binaries import version_of
 from etcdpilot.rendering.local_script import programs_in, script_path
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.failed_start_scripts import RunScript
-    from etcdpilot.hosts.stand_in import StandIn
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.setup.stand_in import StandIn
 
 
 class LocalDriver(HostDriver):
@@ -84,7 +84,7 @@ class LocalDriver(HostDriver):
 
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
-        from etcdpilot.hosts.stand_in import running_here
+        from etcdpilot.hosts.setup.stand_in import running_here
 
         await self.stop()
         try:

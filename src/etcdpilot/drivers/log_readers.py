@@ -15,7 +15,7 @@ from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.kube.client import KubeApi
 
 PAUSE = 1.0  # seconds between two looks for new lines

@@ -9,10 +9,10 @@ from pathlib import Path
 from etcdpilot.drivers.host_facts import host_observation, question_for
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.data_directory.v2_store import MISSING, NONE, verdict
 from etcdpilot.hosts.interface import Host, HostQuery, Restoration
-from etcdpilot.hosts.probe_listener import Trial
-from etcdpilot.hosts.uninstall import Installation
-from etcdpilot.hosts.v2_store import MISSING, NONE, verdict
+from etcdpilot.hosts.scripts.uninstall import Installation
+from etcdpilot.hosts.setup.probe_listener import Trial
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -44,7 +44,7 @@ class HostDriver(Driver):
 
     @abstractmethod
     async def check_v2_store(self, etcdutl: str, data: str) -> str:
-        """The output of a script of `hosts/v2_store.py`."""
+        """The output of a script of `hosts/data_directory/v2_store.py`."""
 
     async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
         return await self._look(question_for(self.wanted, self.member, files))
@@ -80,7 +80,7 @@ class HostDriver(Driver):
         return bytes(content)
 
     async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
-        from etcdpilot.hosts import separate_wal
+        from etcdpilot.hosts.data_directory import separate_wal
 
         data = self.member.paths.data if with_data else ""
         await (await self.host()).write(files, user=self.member.service.user, data=data)
@@ -116,7 +116,7 @@ class HostDriver(Driver):
         await (await self.host()).free(installed)
 
     async def set_aside(self, place: str, suffix: str) -> str:
-        from etcdpilot.hosts import separate_wal
+        from etcdpilot.hosts.data_directory import separate_wal
 
         host, paths = await self.host(), self.member.paths
         if place != paths.data or not paths.wal:
@@ -142,7 +142,7 @@ class HostDriver(Driver):
         await (await self.host()).discard_prepared(self.member.paths.data)
 
     async def activate_data(self, mark: str) -> None:
-        from etcdpilot.hosts import separate_wal
+        from etcdpilot.hosts.data_directory import separate_wal
 
         paths, user = self.member.paths, self.member.service.user
         if paths.wal:

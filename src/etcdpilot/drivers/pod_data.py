@@ -29,11 +29,11 @@ from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.drivers.pod_upload import restore_in_pod
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.data_download import KEPT, last_wal
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.stand_in import StandIn
+from etcdpilot.hosts.data_directory import v2_store
+from etcdpilot.hosts.data_directory.data_download import KEPT, last_wal
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.hosts.setup.stand_in import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from etcdpilot.drivers.helper_pods import HelperPods
-from etcdpilot.hosts.data_restore import PREPARE_SECONDS
+from etcdpilot.hosts.data_directory.data_restore import PREPARE_SECONDS
 from etcdpilot.kube.errors import KubeUnreachable
 from etcdpilot.kube.interface import PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id

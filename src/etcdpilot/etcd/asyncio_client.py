@@ -8,19 +8,19 @@ from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import client as core
-from etcdpilot.etcd.channels import Tls
+from etcdpilot.etcd.api.kv import Kv
+from etcdpilot.etcd.api.txn import SortBy
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.joined_members import JoinedMembers
 from etcdpilot.etcd.keys import queue_of
-from etcdpilot.etcd.kv import Kv
 from etcdpilot.etcd.other_names import with_hints
-from etcdpilot.etcd.txn import SortBy
+from etcdpilot.etcd.transport.channels import Tls
+from etcdpilot.etcd.transport.joined_members import JoinedMembers
 from etcdpilot.libs.key_value import KeyValue
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.claims import Lock
-    from etcdpilot.etcd.copies import Mirror
+    from etcdpilot.etcd.recipes.claims import Lock
+    from etcdpilot.etcd.recipes.copies import Mirror
 
 
 class Client(core.CoreClient, Kv):
@@ -61,7 +61,7 @@ class Client(core.CoreClient, Kv):
         Lost is raised. After a crash the lock is free within `ttl` seconds. `wait`: raise
         TimeoutError after this many seconds. `etcdctl lock NAME` uses the same lock. Locks are
         not reentrant."""
-        from etcdpilot.etcd.claims import Lock
+        from etcdpilot.etcd.recipes.claims import Lock
 
         return Lock(self, name, value, ttl, wait)
 
@@ -74,7 +74,7 @@ class Client(core.CoreClient, Kv):
         The rest is as for `lock`. Others read `value` with `leader` and `leaders`, or with `etcdctl
         elect --listen NAME`. After Lost, the next `lead` waits through an outage.
         """
-        from etcdpilot.etcd.claims import Lock
+        from etcdpilot.etcd.recipes.claims import Lock
 
         return Lock(self, name, value, ttl, wait, is_election=True)
 
@@ -87,14 +87,14 @@ class Client(core.CoreClient, Kv):
 
     def leaders(self, name: str) -> AsyncGenerator[KeyValue | None, None]:
         """The leader's key now and after each change. None while there is no leader."""
-        from etcdpilot.etcd.copies import follow_leader
+        from etcdpilot.etcd.recipes.copies import follow_leader
 
         return follow_leader(self, name)
 
     def mirror(self, prefix: str) -> Mirror:
         """`async with client.mirror("config/") as config:` gives a mapping from keys to values that
         follows the cluster."""
-        from etcdpilot.etcd.copies import Mirror
+        from etcdpilot.etcd.recipes.copies import Mirror
 
         return Mirror(self, prefix)
 
@@ -103,7 +103,7 @@ class Client(core.CoreClient, Kv):
     ) -> AbstractAsyncContextManager[None]:
         """`async with client.register("services/web/1", "10.0.0.1:80"):` keeps the key in etcd
         while the block runs. After a crash it is deleted within `ttl` seconds."""
-        from etcdpilot.etcd.registration import registered
+        from etcdpilot.etcd.recipes.registration import registered
 
         return registered(self, key, value, ttl)
 

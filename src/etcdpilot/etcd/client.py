@@ -7,21 +7,21 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
-from etcdpilot.etcd.calls import Calls
-from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.connections import Connections
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.etcd.login import Password, TokenLogin
+from etcdpilot.etcd.transport.calls import Calls
+from etcdpilot.etcd.transport.channels import Tls
+from etcdpilot.etcd.transport.connections import Connections
+from etcdpilot.etcd.transport.login import Password, TokenLogin
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.auth import Auth
-    from etcdpilot.etcd.cluster import Cluster
-    from etcdpilot.etcd.kv import Kv
-    from etcdpilot.etcd.leases import Leases
-    from etcdpilot.etcd.maintenance import Maintenance
-    from etcdpilot.etcd.watch import Watcher
+    from etcdpilot.etcd.api.auth import Auth
+    from etcdpilot.etcd.api.cluster import Cluster
+    from etcdpilot.etcd.api.kv import Kv
+    from etcdpilot.etcd.api.leases import Leases
+    from etcdpilot.etcd.api.maintenance import Maintenance
+    from etcdpilot.etcd.api.watch import Watcher
     from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
 TIMEOUT_SECONDS = 5.0
@@ -83,31 +83,31 @@ class CoreClient:
 
     @cached_property
     def kv(self) -> Kv:
-        from etcdpilot.etcd.kv import Kv
+        from etcdpilot.etcd.api.kv import Kv
 
         return Kv(self._calls)
 
     @cached_property
     def leases(self) -> Leases:
-        from etcdpilot.etcd.leases import Leases
+        from etcdpilot.etcd.api.leases import Leases
 
         return Leases(self._calls)
 
     @cached_property
     def cluster(self) -> Cluster:
-        from etcdpilot.etcd.cluster import Cluster
+        from etcdpilot.etcd.api.cluster import Cluster
 
         return Cluster(self._calls)
 
     @cached_property
     def maintenance(self) -> Maintenance:
-        from etcdpilot.etcd.maintenance import Maintenance
+        from etcdpilot.etcd.api.maintenance import Maintenance
 
         return Maintenance(self._calls)
 
     @cached_property
     def auth(self) -> Auth:
-        from etcdpilot.etcd.auth import Auth
+        from etcdpilot.etcd.api.auth import Auth
 
         return Auth(self._calls)
 
@@ -159,7 +159,7 @@ class CoreClient:
         """Every change of a key, or of all keys that begin with it (`prefix`), exactly once. Starts
         at `start_revision`, or now if it is 0. `previous` adds the key's previous value. `progress`
         also delivers how far the watch is. See Watcher."""
-        from etcdpilot.etcd.watch import Interest, Watcher
+        from etcdpilot.etcd.api.watch import Interest, Watcher
 
         start, end = key_range(key, prefix, range_end)
         return Watcher(

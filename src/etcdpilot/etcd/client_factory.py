@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypedDict
 
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:

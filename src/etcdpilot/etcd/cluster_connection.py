@@ -9,17 +9,17 @@ from dataclasses import field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd import dialer
-from etcdpilot.etcd.dialer import answer_to, client_hello
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.dialer import answer_to, client_hello
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.learners import RaftRoles
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.channels import Tls
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.etcd.login import Password
+    from etcdpilot.etcd.transport.channels import Tls
+    from etcdpilot.etcd.transport.login import Password
     from etcdpilot.model.advice import Advice
     from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.model.reports.pods import PodsEvidence
@@ -50,7 +50,7 @@ class TlsCredentials:
         return dict(self.exceptions).get((endpoint.host, endpoint.port), self)
 
     def as_tls(self) -> Tls:
-        from etcdpilot.etcd.channels import Tls, TlsByMember
+        from etcdpilot.etcd.transport.channels import Tls, TlsByMember
 
         if not self.exceptions:
             return Tls(self.ca, self.certificate, self.key)

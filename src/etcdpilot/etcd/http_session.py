@@ -14,9 +14,9 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
 from weakref import WeakKeyDictionary
 
-from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.tls_context import client_context
 from etcdpilot.libs.request_log import traced
 from etcdpilot.libs.values import dataclass
 

@@ -16,19 +16,19 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Itera
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
+from etcdpilot.etcd.api.auth import Auth
+from etcdpilot.etcd.api.cluster import Cluster
+from etcdpilot.etcd.api.keep_alive import KeptLease
+from etcdpilot.etcd.api.leases import Leases
+from etcdpilot.etcd.api.maintenance import Maintenance
+from etcdpilot.etcd.api.watch import Item, Watcher
 from etcdpilot.etcd.asyncio_client import Client
-from etcdpilot.etcd.auth import Auth
-from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.claims import CancelWhen, Held, LockClaim, lock_lost
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
-from etcdpilot.etcd.cluster import Cluster
-from etcdpilot.etcd.copies import Mirror, RevisionMapping
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.keep_alive import KeptLease
-from etcdpilot.etcd.leases import Leases
-from etcdpilot.etcd.maintenance import Maintenance
 from etcdpilot.etcd.other_names import no_attribute, with_hints
-from etcdpilot.etcd.watch import Item, Watcher
+from etcdpilot.etcd.recipes.claims import CancelWhen, Held, LockClaim, lock_lost
+from etcdpilot.etcd.recipes.copies import Mirror, RevisionMapping
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import WatchEvent
 

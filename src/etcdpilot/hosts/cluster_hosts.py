@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd import dialer
-from etcdpilot.etcd.probe_deadlines import IF_SLOW
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW
 from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
@@ -69,7 +69,7 @@ class ClusterHosts:
         return host
 
     def _require_answer(self, member: MemberSpec) -> None:
-        from etcdpilot.hosts.login import has_answered
+        from etcdpilot.hosts.connection.login import has_answered
 
         if not has_answered(member.host, member.ssh.port):
             what = f"{member.name} ({member.host}) cannot be reached."

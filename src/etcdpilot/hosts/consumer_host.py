@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 from typing import Protocol
 
 from etcdpilot.files.environment import child_environment, user_command_environment
-from etcdpilot.hosts.labels import LABEL
-from etcdpilot.hosts.shell_words import command
-from etcdpilot.hosts.write import GO_TO, SUFFIX
+from etcdpilot.hosts.scripts.labels import LABEL
+from etcdpilot.hosts.scripts.shell_words import command
+from etcdpilot.hosts.scripts.write import GO_TO, SUFFIX
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
@@ -273,8 +273,8 @@ async def open_consumer(consumer: ConsumerSpec) -> AsyncIterator[ConsumerHost]:
     if not consumer.host:
         yield ConsumerHost(consumer, ThisMachine(consumer.title))
         return
-    from etcdpilot.hosts.login import SshLogin  # asyncssh takes a while to import
-    from etcdpilot.hosts.shell import Shell
+    from etcdpilot.hosts.connection.login import SshLogin  # asyncssh takes a while to import
+    from etcdpilot.hosts.connection.shell import Shell
 
     shell = Shell(consumer.title, SshLogin.of(consumer.host, consumer.ssh))
     try:

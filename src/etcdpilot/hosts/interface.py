@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.hosts.lock import HostLock
-from etcdpilot.hosts.snapshots import Listed
-from etcdpilot.hosts.uninstall import Installation
+from etcdpilot.hosts.scripts.snapshots import Listed
+from etcdpilot.hosts.scripts.uninstall import Installation
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import LockState

@@ -23,7 +23,7 @@ from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in, existing_part
-from etcdpilot.hosts.data import look_at_data
+from etcdpilot.hosts.data_directory.data import look_at_data
 from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
@@ -35,8 +35,8 @@ from etcdpilot.hosts.processes import (
     respelled,
     started_at,
 )
-from etcdpilot.hosts.snapshots import Listed
-from etcdpilot.hosts.uninstall import Installation
+from etcdpilot.hosts.scripts.snapshots import Listed
+from etcdpilot.hosts.scripts.uninstall import Installation
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.addresses import PROXIES, MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
@@ -205,25 +205,25 @@ class LocalHost:
             raise self._failed(f"{path} could not be read", error) from error
 
     async def copy_data(self, path: str, into: Path, *, only_last_wal: bool = False) -> None:
-        from etcdpilot.hosts.local_copy import copy_here
+        from etcdpilot.hosts.data_directory.local_copy import copy_here
 
         with self._blamed(f"The data of {self.name} could not be copied"), writing(into):
             await asyncio.to_thread(copy_here, Path(path), into, only_last_wal=only_last_wal)
 
     async def prepare_data(self, restoration: Restoration) -> None:
-        from etcdpilot.hosts.data_restore import prepare_here
+        from etcdpilot.hosts.data_directory.data_restore import prepare_here
 
         with self._blamed(f"The data of {self.name} could not be restored"):
             await prepare_here(restoration)
 
     async def discard_prepared(self, path: str) -> None:
-        from etcdpilot.hosts.data_restore import discard_here
+        from etcdpilot.hosts.data_directory.data_restore import discard_here
 
         with self._blamed(f"The unpacked snapshot of {self.name} could not be deleted"):
             discard_here(Path(path))
 
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
-        from etcdpilot.hosts.data_restore import place_here
+        from etcdpilot.hosts.data_directory.data_restore import place_here
 
         with self._blamed(
             f"The restored data of {self.name} could not be moved to its data directory"

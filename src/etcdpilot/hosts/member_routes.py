@@ -16,7 +16,6 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import (
     CONNECT_SECONDS,
     Attempt,
@@ -24,9 +23,10 @@ from etcdpilot.etcd.cluster_connection import (
     time_to_connect,
 )
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts import route_hints
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import cancel_all
+from etcdpilot.hosts.connection import route_hints
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.member_refs import earlier
@@ -224,7 +224,7 @@ class MemberRoutes:
                 await self._go_around(member, host, target, is_refused=why is None)
 
     async def _answers_ssh(self, member: MemberSpec) -> bool:
-        from etcdpilot.hosts.ssh_config import settings_for
+        from etcdpilot.hosts.connection.ssh_config import settings_for
 
         login = self._hosts.login_to(member.name)
         if login is not None and login.done():
@@ -327,7 +327,7 @@ async def addresses_of(url: MemberUrl) -> list[str]:
 async def is_behind_jump_host(member: MemberSpec) -> bool:
     if not route_hints.has_jump(member):
         return False
-    from etcdpilot.hosts.login import SshLogin, jumps_of
+    from etcdpilot.hosts.connection.login import SshLogin, jumps_of
 
     login = SshLogin.of(member.host, member.ssh)
     try:
@@ -393,7 +393,7 @@ async def target_on(host: SshHost, member: MemberSpec) -> tuple[str, str | None]
 
 async def accepts_on(host: SshHost, address: str, port: int) -> bool:
     """Tell whether the host can connect there. Ask its shell if its sshd refuses."""
-    from etcdpilot.hosts.measurements import KNOCK
+    from etcdpilot.hosts.setup.measurements import KNOCK
 
     why = await host.why_it_does_not_reach(address, port, scaled(2))
     if why is not None:

@@ -9,24 +9,17 @@ from contextlib import closing
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.hosts import (
-    data_download,
-    data_move,
-    data_restore,
-    install,
-    look,
-    snapshots,
-    uninstall,
-    write,
-)
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.connection.shell import Shell
+from etcdpilot.hosts.connection.tunnels import Forwarding
+from etcdpilot.hosts.data_directory import data_download, data_move, data_restore
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
-from etcdpilot.hosts.inventory import IS_ETCD, KILL_LEADERLESS, KILL_SUSPENDED, POD_PROCESS
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
-from etcdpilot.hosts.login import SshLogin
-from etcdpilot.hosts.programs import REQUIRE
-from etcdpilot.hosts.shell import Shell
-from etcdpilot.hosts.tunnels import Forwarding
+from etcdpilot.hosts.scripts import snapshots, uninstall, write
+from etcdpilot.hosts.scripts.inventory import IS_ETCD, KILL_LEADERLESS, KILL_SUSPENDED, POD_PROCESS
+from etcdpilot.hosts.scripts.programs import REQUIRE
+from etcdpilot.hosts.setup import install, look
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, reported
 from etcdpilot.model.spec.cluster import MemberSpec

@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import DETOURS, NOWHERE, Detour, by_way_of, no_connection
+from etcdpilot.etcd.transport.dialer import DETOURS, NOWHERE, Detour, by_way_of, no_connection
 from etcdpilot.kube.background import background_loop, begin
 from etcdpilot.libs.private_ports import private_server
 from etcdpilot.model.addresses import is_own_machine

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import httpx2
 
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.transport.tls_context import client_context
 from etcdpilot.kube import errors
 from etcdpilot.kube.interface import ANSWER_SECONDS, PASSING
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials

@@ -12,10 +12,10 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts import measurements
-from etcdpilot.hosts.conditions import CONDITIONS
-from etcdpilot.hosts.script_output import Answers, complete_answers
-from etcdpilot.hosts.service_trial import service_problem
+from etcdpilot.hosts.scripts.script_output import Answers, complete_answers
+from etcdpilot.hosts.setup import measurements
+from etcdpilot.hosts.setup.conditions import CONDITIONS
+from etcdpilot.hosts.setup.service_trial import service_problem
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.host_checks import Firewall, HostConditions, Link

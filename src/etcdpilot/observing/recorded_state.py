@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.tls_context import quick_context
+from etcdpilot.etcd.transport.tls_context import quick_context
 from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy

@@ -15,7 +15,7 @@ from typing import IO, Any
 from urllib.parse import urlsplit
 from urllib.request import Request, url2pathname
 
-from etcdpilot.etcd.outbound import open_url
+from etcdpilot.etcd.transport.outbound import open_url
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.progress import DownloadProgress, report

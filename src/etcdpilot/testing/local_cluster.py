@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed

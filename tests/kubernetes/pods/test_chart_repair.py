@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.member_data import BLOCKER
+from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.libs.salvage.new_member import empty_wal
 from lab.hosts.installations import charts
 from lab.hosts.installations.chart_release import PATIENCE, ChartRelease, eventually

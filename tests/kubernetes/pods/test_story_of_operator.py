@@ -212,10 +212,11 @@ def regret(demo: GuidedCluster, kept_claim: str) -> None:
         demo.wait_for_plan(besides=last)
         demo.wait_until_voter(lambda: approve_with_kubectl(demo))
 
-    assert "wayBack" not in demo.status
+    of_recovery = demo.status["wayBack"]
     annotate = "kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/request"
     carry_out(f"{annotate}='restore etcd-2:pvc/{kept_claim}'")
     (way,) = demo.status["wayBack"]
+    assert way not in of_recovery
     carry_out(next(line for line in way["advice"].splitlines() if "kubectl " in line))
     demo.require_every_write()
 

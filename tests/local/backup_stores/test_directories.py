@@ -21,7 +21,7 @@ from etcdpilot.backups.keyring import Sealing
 from etcdpilot.backups.staged_backup import drafts_in
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.files.write_behind import WriteBehind
-from etcdpilot.hosts.snapshots import Receiver
+from etcdpilot.hosts.scripts.snapshots import Receiver
 from etcdpilot.model.errors import EtcdpilotError
 from tests.local.backup_stores.saving import save
 from tests.unit.backups.sample_manifest import MANIFEST, TAKEN

@@ -37,7 +37,7 @@ def test_short_commands_load_only_what_they_use(folder):
     folder.run("kv", "put", "key", "value")
     for command, unused in UNUSED:
         loaded = modules_of(command, folder)
-        assert "etcdpilot.etcd.kv" in loaded, command
+        assert "etcdpilot.etcd.api.kv" in loaded, command
         assert loaded & (FOR_CHANGES | unused) == set(), command
 
 
@@ -48,7 +48,7 @@ def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(fol
     loaded = modules_of("repair --yes", folder)
     folder.run("kv", "put", "key", "value")
     unused = {
-        "etcdpilot.workflows.repair.foreign_next_step",
+        "etcdpilot.workflows.repair.foreign.foreign_next_step",
         "etcdpilot.workflows.backup.restore",
         "etcdpilot.workflows.backup.recovery",
     }

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.clusterfile.write import LocalMember, local_file
-from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.files import permissions
 from etcdpilot.files.permissions import find_weakness, is_private_group
 from etcdpilot.files.user_files import read_text

@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied
-from etcdpilot.hosts.measurements import MEASURE, measured
+from etcdpilot.hosts.setup.measurements import MEASURE, measured
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.workflows.doctor import performance

@@ -10,8 +10,8 @@ import grpc
 import pytest
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.etcd.txn import Put
 from etcdpilot.model.selection import Selection
 from etcdpilot.observing.keys.contents import all_pages
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -64,7 +64,7 @@ async def watchers(url, count):
 
 @needs_ss
 async def test_leaked_watchers_are_counted_and_end_with_their_client(etcd, folder, monkeypatch):
-    monkeypatch.setattr("etcdpilot.diagnosing.clients.MANY_WATCHERS", 500)
+    monkeypatch.setattr("etcdpilot.diagnosing.client_side.clients.MANY_WATCHERS", 500)
     _, url = etcd
 
     async def leaks():

@@ -14,13 +14,13 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.edit import set_option
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.http_session import HttpSession
-from etcdpilot.etcd.v2_api import FORM
+from etcdpilot.etcd.transport.channels import Tls
+from etcdpilot.etcd.v2.v2_api import FORM
 from etcdpilot.model.etcd.gateway import is_off_by_default
 from etcdpilot.model.etcd.v2_api import V2Store, serves_v2
 from etcdpilot.model.etcd.versions import Version

@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.etcd.revisions import BUMP
 from lab.generators.salvage.server import EVERY_KEY, Session, running
 from lab.support.extent import long_case, only_long

@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.members.external import find_cluster
 from etcdpilot.workflows.change.key_lock import KEY

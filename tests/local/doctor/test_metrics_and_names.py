@@ -8,11 +8,11 @@ import signal
 
 import pytest
 
+from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Rejected
 from etcdpilot.etcd.http_session import get
-from etcdpilot.etcd.txn import Put
 from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.observing.installed.consumers import API_SERVER
 from etcdpilot.observing.probes.metrics import WANTED

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from etcdpilot.etcd.calls import Calls
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.errors import Failure
-from etcdpilot.etcd.failures import error_of
-from etcdpilot.etcd.methods import AUTHENTICATE
+from etcdpilot.etcd.transport.calls import Calls
+from etcdpilot.etcd.transport.failures import error_of
+from etcdpilot.etcd.transport.methods import AUTHENTICATE
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.workflows.context.external import open_endpoints
 from lab.support.extent import only_long

@@ -15,9 +15,9 @@ import pytest
 import trustme
 
 import etcdpilot
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import TlsFailed, Unavailable
+from etcdpilot.etcd.transport.channels import Tls
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of
 from lab.support.local.raw_etcd import Pki, RawCluster, expired_certificate, free_ports
 
@@ -322,7 +322,7 @@ def test_a_forked_process_hears_that_grpc_does_not_work_there() -> None:
 SCRIPT = """
 import asyncio, sys
 from pathlib import Path
-from etcdpilot.etcd.channels import Tls
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.client import CoreClient as Client
 
 async def main(close):

@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from etcdpilot import Client, Delete, Put
-from etcdpilot.etcd import joined_members
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.etcd.joined_members import JoinedMembers
+from etcdpilot.etcd.transport import joined_members
+from etcdpilot.etcd.transport.joined_members import JoinedMembers
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value
 from lab.support.local.raw_etcd import RawCluster
 

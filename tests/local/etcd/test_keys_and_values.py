@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
+from etcdpilot.etcd.api.txn import Aspect, Delete, Get, If, Put, SortBy, Txn
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Rejected
-from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, SortBy, Txn
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import DeleteResult, PutResult, RangeResult, TxnResult
 from lab.support.local.raw_etcd import RawCluster

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from etcdpilot.etcd import keep_alive
+from etcdpilot.etcd.api import keep_alive
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound
 from lab.support.local.etcd_clients import eventually, restart_member, tls_of

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from etcdpilot import Client, Lost, Put, SyncClient
-from etcdpilot.etcd import keep_alive
-from etcdpilot.etcd.claims import LockClaim
+from etcdpilot.etcd.api import keep_alive
+from etcdpilot.etcd.recipes.claims import LockClaim
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value
 from lab.support.local.raw_etcd import RawCluster
 

@@ -146,7 +146,7 @@ async def test_a_snapshot_arrives_whole_verified_and_in_small_pieces(
 SNAPSHOT_AND_PEAK = """
 import asyncio, resource, sys
 from pathlib import Path
-from etcdpilot.etcd.channels import Tls
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.etcd.client import CoreClient as Client
 
 async def main():

@@ -15,12 +15,12 @@ from etcdpilot.applying.own_certificate import require_no_lockout
 from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.catalog.tally import RefusedCaller
-from etcdpilot.etcd.channels import open_channel
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.connections import final_state
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import TlsFailed, TlsProblem
-from etcdpilot.etcd.tls_relay import private_listener
+from etcdpilot.etcd.transport.channels import open_channel
+from etcdpilot.etcd.transport.connections import final_state
+from etcdpilot.etcd.transport.tls_relay import private_listener
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.directory import KeptPair
 from lab.support.local.raw_etcd import RawCluster, usual_binaries

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from etcdpilot import Client
+from etcdpilot.etcd.api.txn import Delete, Put
+from etcdpilot.etcd.api.watch import FAR_BEHIND, LARGE_EVENT, Interest, Watcher
 from etcdpilot.etcd.errors import Compacted, Unavailable
-from etcdpilot.etcd.txn import Delete, Put
-from etcdpilot.etcd.watch import FAR_BEHIND, LARGE_EVENT, Interest, Watcher
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 from lab.support.local.raw_etcd import RawCluster
 

@@ -10,8 +10,8 @@ from functools import partial
 import pytest
 
 from etcdpilot import Client, Compacted, If, Lost, Put
-from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client_factory import settings_of
+from etcdpilot.etcd.transport.calls import cancel_and_wait
 from lab.support.extent import LONG, long_case
 from lab.support.local.changing import Cluster
 from lab.support.local.etcd_clients import eventually, value

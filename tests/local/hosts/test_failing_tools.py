@@ -9,8 +9,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from etcdpilot.hosts.failed_start_scripts import EXAMINE, READ_BLOCKS
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, READ_BLOCKS
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource

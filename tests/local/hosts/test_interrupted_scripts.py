@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts import uninstall, write
-from etcdpilot.hosts.data import look_at_data
-from etcdpilot.hosts.data_restore import PREPARE
-from etcdpilot.hosts.install import FINISH, RECEIVE
+from etcdpilot.hosts.data_directory.data import look_at_data
+from etcdpilot.hosts.data_directory.data_restore import PREPARE
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.uninstall import FREE, Installation
-from etcdpilot.hosts.write import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
+from etcdpilot.hosts.scripts import uninstall, write
+from etcdpilot.hosts.scripts.uninstall import FREE, Installation
+from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
+from etcdpilot.hosts.setup.install import FINISH, RECEIVE
 from etcdpilot.model.spec.files import FileToWrite
 from tests.local.another_user import as_root
 

@@ -13,12 +13,12 @@ import pytest
 
 from etcdpilot.hosts.consumer_host import WRITE as WRITE_FOR_PROGRAM
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
-from etcdpilot.hosts.data_move import MOVE_DATA
-from etcdpilot.hosts.data_restore import PLACE, PREPARE
+from etcdpilot.hosts.data_directory.data_move import MOVE_DATA
+from etcdpilot.hosts.data_directory.data_restore import PLACE, PREPARE
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.probe_listener import LISTEN
-from etcdpilot.hosts.snapshots import ABSENT, FETCH
-from etcdpilot.hosts.write import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
+from etcdpilot.hosts.scripts.snapshots import ABSENT, FETCH
+from etcdpilot.hosts.scripts.write import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
+from etcdpilot.hosts.setup.probe_listener import LISTEN
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.files import FileToWrite

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdpilot.hosts.failed_start_scripts import GLANCE
 from etcdpilot.hosts.processes import has_lost_its_files
+from etcdpilot.hosts.scripts.failed_start_scripts import GLANCE
 
 pytestmark = [pytest.mark.quick, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
 

@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from etcdpilot.hosts.data_move import MOVE_DATA, REQUIRE_SPACE
+from etcdpilot.hosts.data_directory.data_move import MOVE_DATA, REQUIRE_SPACE
 from etcdpilot.hosts.lock import NO_CHECK
 from tests.local.another_user import as_root
 

@@ -14,14 +14,14 @@ import pytest
 
 from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.hosts.data_restore import PREPARE
-from etcdpilot.hosts.install import FINISH, POINT_TO, RECEIVE
-from etcdpilot.hosts.inventory import DESCRIBE
+from etcdpilot.hosts.data_directory.data_restore import PREPARE
+from etcdpilot.hosts.data_directory.v2_store import CHECK_AS_ROOT
 from etcdpilot.hosts.lock import NO_CHECK
-from etcdpilot.hosts.probe_listener import LISTEN
 from etcdpilot.hosts.processes import processes_of
-from etcdpilot.hosts.programs import REQUIRE
-from etcdpilot.hosts.v2_store import CHECK_AS_ROOT
+from etcdpilot.hosts.scripts.inventory import DESCRIBE
+from etcdpilot.hosts.scripts.programs import REQUIRE
+from etcdpilot.hosts.setup.install import FINISH, POINT_TO, RECEIVE
+from etcdpilot.hosts.setup.probe_listener import LISTEN
 from etcdpilot.model.state.observation import Process
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
 from tests.unit.clusters import cluster, member

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.hosts.root_shell import ROOT_OUT, script_lines, waiting_command
-from etcdpilot.hosts.shell_words import command, quote
+from etcdpilot.hosts.connection.root_shell import ROOT_OUT, script_lines, waiting_command
+from etcdpilot.hosts.scripts.shell_words import command, quote
 from lab.support.extent import examples
 from tests.hosts.other_systems import TCSH
 

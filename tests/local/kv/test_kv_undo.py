@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
+from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Failure, UnknownOutcome
-from etcdpilot.etcd.txn import Put
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
 from lab.support.extent import only_long

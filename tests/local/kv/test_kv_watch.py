@@ -6,9 +6,9 @@ import json
 
 import pytest
 
+from etcdpilot.etcd.api.txn import Aspect, If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Unavailable, UnknownOutcome
-from etcdpilot.etcd.txn import Aspect, If, Put
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.extent import only_long
 from tests.local.kv.helping import Running, call_with_client, run

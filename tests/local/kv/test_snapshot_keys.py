@@ -11,7 +11,7 @@ from itertools import pairwise
 import pytest
 
 from etcdpilot import Access, Client, Compacted, Delete, Put
-from etcdpilot.etcd.snapshots import SnapshotStream
+from etcdpilot.etcd.api.snapshots import SnapshotStream
 from etcdpilot.features.keys.queries import tree
 from etcdpilot.features.keys.views import tree_document
 from etcdpilot.libs.snapshot.bbolt import Corrupt

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.plain_snapshot import BackupInput, readable
-from etcdpilot.console.salvage import salvaged_file_document, salvaged_file_text
+from etcdpilot.console.recovery.salvage import salvaged_file_document, salvaged_file_text
 from etcdpilot.libs.replay.keys import OutcomeBuilder
 from etcdpilot.libs.replay.machine import StateMachine
 from etcdpilot.libs.salvage.history import RecordHistory

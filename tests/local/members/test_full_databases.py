@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from etcdpilot.applying.space import confirm_compaction
+from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.errors import OutOfSpace
-from etcdpilot.etcd.txn import Put
 from etcdpilot.observing.keys import compaction
 from etcdpilot.observing.keys.contents import scan
 from lab.generators.doctor.real_faults import client_of, settled

@@ -17,8 +17,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands

@@ -13,8 +13,8 @@ import pytest
 
 from etcdpilot.backups.stream.moments import locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
+from etcdpilot.etcd.api.txn import Delete, If, Put, Txn
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.txn import Delete, If, Put, Txn
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.moments import PastMoment

@@ -21,9 +21,9 @@ from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.stream.recorder import bytes_for_base
 from etcdpilot.backups.stream.segments import packed, parsed
 from etcdpilot.backups.verification import backups
+from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.etcd.txn import Put
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.libs.envelope.streams import WrongKey, unsealed

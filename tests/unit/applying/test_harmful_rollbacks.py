@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.applying import corrections
-from etcdpilot.diagnosing.option_edits import change_options, target_of
+from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.model.corrections import MemberCorrection
 from tests.unit.diagnosing.installed_files import after_edits
 from tests.unit.diagnosing.sound_members import DATA, member, sound

@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpilot.etcd.errors import Failure
-from etcdpilot.etcd.failures import error_of, is_answer_lost
+from etcdpilot.etcd.transport.failures import error_of, is_answer_lost
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.applying import failover
-from etcdpilot.hosts import shell_words
+from etcdpilot.hosts.scripts import shell_words
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerObservation

@@ -16,7 +16,7 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import Attribution, Lineage, UnclearLineage
 from etcdpilot.backups.verification import NoBackup, backup_named
-from etcdpilot.console.backups import backups_text
+from etcdpilot.console.results.backups import backups_text
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import BackupKeys, StoreSpec
 from etcdpilot.state.directory import LockedState, StateFolder

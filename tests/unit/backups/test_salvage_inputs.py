@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, readable
-from etcdpilot.console.salvage import notes_of
+from etcdpilot.console.recovery.salvage import notes_of
 from etcdpilot.libs.wal.frames import ENTRY, intact_records
 from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file
 from lab.generators.fuzz.data_files import sample

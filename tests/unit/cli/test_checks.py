@@ -12,8 +12,8 @@ import pytest
 from etcdpilot.cli.check.hosts import as_text as hosts_text
 from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.machines import host_findings
-from etcdpilot.hosts.measurements import MEASURE, arguments, measured
+from etcdpilot.diagnosing.new_hosts.machines import host_findings
+from etcdpilot.hosts.setup.measurements import MEASURE, arguments, measured
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.hardware import Load

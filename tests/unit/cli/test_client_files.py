@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 
 from etcdpilot import Tls
 from etcdpilot.cli.main import main
-from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.libs import pem
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyKind

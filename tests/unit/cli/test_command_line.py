@@ -14,8 +14,8 @@ from click.testing import CliRunner
 import etcdpilot
 from etcdpilot.cli.apply import apply
 from etcdpilot.cli.main import main
-from etcdpilot.console.cluster_selection import default_state
 from etcdpilot.console.errors import show
+from etcdpilot.console.selecting.cluster_selection import default_state
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.plans.plans import Refusal

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.cluster_selection import select_cluster
+from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster

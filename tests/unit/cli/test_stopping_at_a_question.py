@@ -4,7 +4,7 @@ import click
 import pytest
 
 from etcdpilot.cli.main import stopped_text
-from etcdpilot.console import dialog
+from etcdpilot.console.changing import dialog
 
 
 @pytest.fixture(autouse=True)

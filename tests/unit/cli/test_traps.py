@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.journal import journal_lines
+from etcdpilot.console.results.journal import journal_lines
 from etcdpilot.console.text import columns
 from etcdpilot.model.etcd.answers import Header, TxnResult
 from etcdpilot.observing.starts.log_lines import lines_in

@@ -9,11 +9,11 @@ from click.testing import CliRunner
 from etcdpilot.cli import destroy
 from etcdpilot.cli.main import main
 from etcdpilot.cli.pki.rescue import ask_for_rescue
-from etcdpilot.console.changes import confirm_removals
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.changing.changes import confirm_removals
+from etcdpilot.console.recovery.restores import confirm_restore
+from etcdpilot.console.recovery.state_copies import believes
 from etcdpilot.console.repair.terminal import RepairTerminal
-from etcdpilot.console.restores import confirm_restore
-from etcdpilot.console.state_copies import believes
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, Question, Repair, Topic

@@ -8,15 +8,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.console.copy_table import USED, CopyRow, CopyTable
-from etcdpilot.console.diagnosis import folded_gaps
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.findings.diagnosis import folded_gaps
 from etcdpilot.console.losses import copies_text
+from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
+from etcdpilot.console.recovery.restores import RestoreOutcome
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.repair.status_line import StatusLine
 from etcdpilot.console.repair.steps import StepCounter
 from etcdpilot.console.repair.terminal import RepairTerminal
-from etcdpilot.console.restores import RestoreOutcome
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import (

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.installations import find_etcds

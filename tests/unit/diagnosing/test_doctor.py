@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from etcdpilot import diagnosing
-from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import SERVES_OTHER_CERTIFICATE
@@ -998,7 +998,7 @@ def test_certificates_are_looked_at_again_after_five_minutes() -> None:
 
 def test_every_rule_is_tested_with_a_fault() -> None:
     """Except the rules of `check hosts`, which test_preconditions.py has."""
-    files = set(Path(diagnosing.__path__[0]).glob("*.py"))
+    files = [x for x in Path(diagnosing.__path__[0]).rglob("*.py") if x.parent.name != "views"]
     of_hosts = ("machines.py", "preconditions.py")
     texts = "".join(path.read_text() for path in files if path.name not in of_hosts)
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {SERVES_OTHER_CERTIFICATE}

@@ -7,7 +7,7 @@ from itertools import permutations
 
 import pytest
 
-from etcdpilot.diagnosing.log_events import deserves_finding
+from etcdpilot.diagnosing.members.log_events import deserves_finding
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding

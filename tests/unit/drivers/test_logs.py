@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.drivers import log_readers
 from etcdpilot.drivers.log_readers import ContainerLog, HostLog
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.kube.errors import KubeRejected
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.installed import LogSource

@@ -16,7 +16,7 @@ import pytest
 from prometheus_client import generate_latest
 
 from etcdpilot.diagnosing import thresholds
-from etcdpilot.diagnosing.forecast import forecast_from
+from etcdpilot.diagnosing.database.forecast import forecast_from
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.console.documents import dump
-from etcdpilot.diagnosing.forecast import Forecast
+from etcdpilot.diagnosing.database.forecast import Forecast
 from etcdpilot.features.dashboard.readings import readings_between
 from etcdpilot.features.top.activity import activity
 from etcdpilot.features.top.command import document_of

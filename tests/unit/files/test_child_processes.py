@@ -20,7 +20,7 @@ STARTS = re.compile(
 )
 FILTERS = {"child_environment", "user_command_environment"}
 FILTERS |= {"member_environment", "own_environment"}  # they call the first
-STARTS_ETCDPILOT = {"console/as_root.py", "features/operator/workers.py"}
+STARTS_ETCDPILOT = {"console/changing/as_root.py", "features/operator/workers.py"}
 OF_USER = {
     **{name: "marked" for each in PROVIDERS.values() for name in each.secrets},
     **dict.fromkeys(("ETCDCTL_PASSWORD", "ETCDCTL_USER", "VAULT_TOKEN", "PGPASSWORD"), "marked"),

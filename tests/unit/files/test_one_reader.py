@@ -37,7 +37,7 @@ NOT_OF_USERS = (
     "catalog/entry.py",
     "cli/pki/request.py",
     "clusterfile/cache.py",
-    "etcd/authorities.py",
+    "etcd/transport/authorities.py",
     "features/confd/templates/world.py",
     "features/confd/staged_file.py",
     "features/dashboard/access.py",

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.etcd import dialer
+from etcdpilot.etcd.transport import dialer
 from etcdpilot.hosts import lost_host_watch
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.errors import HostFailed

@@ -15,11 +15,11 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import init_file
-from etcdpilot.hosts import look
-from etcdpilot.hosts.connection_errors import unreachable
-from etcdpilot.hosts.login import SshLogin, connected
-from etcdpilot.hosts.ssh_config import SshSettings
-from etcdpilot.hosts.write import MAKE_USER
+from etcdpilot.hosts.connection.connection_errors import unreachable
+from etcdpilot.hosts.connection.login import SshLogin, connected
+from etcdpilot.hosts.connection.ssh_config import SshSettings
+from etcdpilot.hosts.scripts.write import MAKE_USER
+from etcdpilot.hosts.setup import look
 from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.rendering.consumer_commands import CONNECTIONS
 from etcdpilot.workflows.context.machines import document_of

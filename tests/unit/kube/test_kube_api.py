@@ -18,7 +18,7 @@ import pytest
 import trustme
 import yaml
 
-from etcdpilot.etcd import dialer
+from etcdpilot.etcd.transport import dialer
 from etcdpilot.kube import api_factory, errors, transport
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import POD, SECRET

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.etcd import dialer
+from etcdpilot.etcd.transport import dialer
 from etcdpilot.kube import port_forward
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.hosts.foreign_member import with_hunks
+from etcdpilot.hosts.foreign.foreign_member import with_hunks
 from etcdpilot.model.corrections import merged_edits
 from etcdpilot.model.edits import EditTarget, FileEdit
 

@@ -5,7 +5,7 @@ from itertools import combinations_with_replacement
 
 import pytest
 
-from etcdpilot.console.status import quorum_text
+from etcdpilot.console.findings.status import quorum_text
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown

@@ -1,6 +1,6 @@
 """A host in a folder, with the files that /proc has for its processes."""
 
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.state.observation import Process

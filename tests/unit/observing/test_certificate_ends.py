@@ -11,7 +11,7 @@ import trustme
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.tls_context import client_context, shared_context
+from etcdpilot.etcd.transport.tls_context import client_context, shared_context
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.observing.probes.listeners import certificate_end

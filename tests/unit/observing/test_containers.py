@@ -7,12 +7,12 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from etcdpilot.diagnosing.option_edits import change_options
-from etcdpilot.diagnosing.restart_steps import recreation
+from etcdpilot.diagnosing.managers.unkept_data import moving, with_image
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.unkept_data import moving, with_image
+from etcdpilot.diagnosing.wording.option_edits import change_options
+from etcdpilot.diagnosing.wording.restart_steps import recreation
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.model.advice import Remedy
@@ -29,7 +29,11 @@ from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.containers import ContainerRejoin, EngineSupervisor, volumes_of
+from etcdpilot.workflows.repair.foreign.containers import (
+    ContainerRejoin,
+    EngineSupervisor,
+    volumes_of,
+)
 from tests.unit.doctor_evidence import NOW
 from tests.unit.start_evidence import LINES, all_down, fatal, one_down, seen
 

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from etcdpilot.hosts.data_files import KEEP_COPY
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.data_directory.data_files import KEEP_COPY
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation, compare_logs

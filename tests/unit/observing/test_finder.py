@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.diagnosing.option_edits import change_options
+from etcdpilot.diagnosing.wording.option_edits import change_options
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.observing.installed.adoptable_members import foreign_start, members_in_force

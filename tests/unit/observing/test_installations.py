@@ -12,10 +12,10 @@ from click.testing import CliRunner
 
 import etcdpilot
 from etcdpilot.cli.main import main
-from etcdpilot.console.instead import instead_of
-from etcdpilot.hosts.login import SshLogin
-from etcdpilot.hosts.remote_machine import RemoteMachine
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.console.selecting.instead import instead_of
+from etcdpilot.hosts.connection.login import SshLogin
+from etcdpilot.hosts.foreign.remote_machine import RemoteMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.selection import TAKE_ENDPOINTS, Selection
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2, manager_shown_by
@@ -310,7 +310,7 @@ def test_options_for_ssh_need_a_host(words):
 def test_only_one_module_opens_connections_to_etcd():
     """Another one would connect from this machine, also with --host."""
     package = Path(etcdpilot.__file__).parent
-    files = [x for folder in ("etcd", "observing") for x in (package / folder).glob("*.py")]
+    files = [*(package / "etcd").rglob("*.py"), *(package / "observing").glob("*.py")]
     direct = [each.name for each in files if "asyncio.open_connection(" in each.read_text()]
     assert direct == ["dialer.py"]
 

@@ -13,7 +13,7 @@ import pytest
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.backups.verification import snapshot_at
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.libs.messages import MESSAGES

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from google_crc32c import value as crc32c
 
-from etcdpilot.hosts import local_copy
-from etcdpilot.hosts.data_download import COPY, Unpacking
-from etcdpilot.hosts.local_copy import copy_here
-from etcdpilot.hosts.wal_extent import log_end
+from etcdpilot.hosts.data_directory import local_copy
+from etcdpilot.hosts.data_directory.data_download import COPY, Unpacking
+from etcdpilot.hosts.data_directory.local_copy import copy_here
+from etcdpilot.hosts.data_directory.wal_extent import log_end
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places

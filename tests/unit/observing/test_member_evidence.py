@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.hosts.script_output import Answers
+from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.observing.pods.pod_reports import naming_of
 from etcdpilot.observing.starts.log_excerpts import excerpt_of

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot.hosts.measurements import KNOCK
+from etcdpilot.hosts.setup.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.reports.port_access import PortReach
 from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access, parse_sockets

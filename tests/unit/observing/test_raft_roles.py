@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot.diagnosing.matched_members import matched_members
+from etcdpilot.diagnosing.faults.matched_members import matched_members
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.observing.members.raft_roles import doubtful_voters, learners_in_outage

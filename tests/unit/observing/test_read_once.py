@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts import file_stamps
-from etcdpilot.hosts.failed_start_scripts import READ_BLOCKS
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.scripts import file_stamps
+from etcdpilot.hosts.scripts.failed_start_scripts import READ_BLOCKS
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts import data_files

@@ -1,6 +1,6 @@
 """Which ports are asked for their certificates."""
 
-from etcdpilot.etcd.dialer import MUTE
+from etcdpilot.etcd.transport.dialer import MUTE
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.observing.certificates.external_certificates import likely_peer_ports
 from etcdpilot.observing.probes.served_certificates import chains_at, port_at

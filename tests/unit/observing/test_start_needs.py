@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.observing.installed import start_needs
 from etcdpilot.observing.installed.host_views import distant_data

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import trustme
 
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs import pem
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Unknown

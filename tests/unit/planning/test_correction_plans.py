@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot.console.plans import plan_text
+from etcdpilot.console.changing.plans import plan_text
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection
 from etcdpilot.model.edits import EditTarget, Rejoin
 from etcdpilot.model.knowledge import Known

@@ -14,7 +14,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.applying.data import rename_data
-from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.changing.dialog import Terminal
 from etcdpilot.drivers.host_facts import installed_etcd
 from etcdpilot.hosts import local
 from etcdpilot.model.errors import HostFailed

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.plans import ProgressPrinter, plan_text
+from etcdpilot.console.changing.dialog import Terminal, confirm_steps
+from etcdpilot.console.changing.plans import ProgressPrinter, plan_text
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.events import PlanBecameStale

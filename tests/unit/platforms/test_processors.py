@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.hosts.programs import VERSION_OF
+from etcdpilot.hosts.scripts.programs import VERSION_OF
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import TlsMode

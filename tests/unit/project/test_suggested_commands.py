@@ -153,7 +153,7 @@ NOT_ADVICE = {
     "clusterfile/adopted.py": "comments in the cluster file",
     "clusterfile/schema.py": "help texts of keys",
     "clusterfile/write.py": "comments in the cluster file",
-    "console/diagnosis_report.py": "the origin of a report",
+    "console/findings/diagnosis_report.py": "the origin of a report",
     "console/groups.py": "names of commands, for a mistyped one",
     "features/confd/command.py": "version",
     "features/monitor/metrics.py": "help texts of metrics",

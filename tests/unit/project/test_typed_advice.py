@@ -33,9 +33,9 @@ EXEMPT = {
     "It is about another program, or about other files": {
         "applying/consumers.py": "systemctl stop",
         "cli/destroy.py": "mv",
-        "diagnosing/client_paths.py": "on the primary first",
-        "diagnosing/kubeadm_nodes.py": "mv {} {}/",
-        "diagnosing/moved_nodes.py": "mv --backup",
+        "diagnosing/client_side/client_paths.py": "on the primary first",
+        "diagnosing/managers/kubeadm_nodes.py": "mv {} {}/",
+        "diagnosing/managers/moved_nodes.py": "mv --backup",
         "model/reports/disk_fillers.py": "rm -r",
         "model/spec/managers.py": "delete node",
         "planning/converge/membership.py": "old names in the cluster file",
@@ -52,17 +52,17 @@ EXEMPT = {
         "model/next_step.py": "Remove the member",
         "model/steps/correction_steps.py": "correct and restart",
         "planning/checks/copies.py": "Stop the old members",
-        "workflows/repair/own_moves.py": "Stop the old members",
-        "workflows/repair/services.py": "Stop the old members",
+        "workflows/repair/own/own_moves.py": "Stop the old members",
+        "workflows/repair/foreign/services.py": "Stop the old members",
     },
     "It forbids or explains": {
         "backups/plain_snapshot.py": "an etcd that is running",
-        "diagnosing/consumers.py": "The kubelet would",
-        "diagnosing/histories.py": "Do not start",
+        "diagnosing/client_side/consumers.py": "The kubelet would",
+        "diagnosing/database/histories.py": "Do not start",
         "model/plans/pod_claims.py": "does not stop",
     },
     "It stops the cluster from before a restore, whose quorum is the danger": {
-        "diagnosing/returned.py": "cannot log in",
+        "diagnosing/database/returned.py": "cannot log in",
     },
 }
 

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.etcd.outbound import outbound_context
+from etcdpilot.etcd.transport.outbound import outbound_context
 from etcdpilot.files.atomic_writes import no_room
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.model.errors import SpecError, install_command

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from etcdpilot.diagnosing import by_hand
+from etcdpilot.diagnosing.members import by_hand
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import PLAIN

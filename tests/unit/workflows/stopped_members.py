@@ -2,8 +2,8 @@
 
 import os
 
-from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.salvage.new_member import framed, member_json, message
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.trailer import DIGEST

@@ -20,8 +20,8 @@ from etcdpilot.backups.host_snapshots import HostSnapshot, NotKept, find, not_co
 from etcdpilot.backups.save import Saved
 from etcdpilot.backups.verification import backup_named
 from etcdpilot.cli.main import main
-from etcdpilot.console.status import backups_text
-from etcdpilot.hosts.snapshots import Listed
+from etcdpilot.console.findings.status import backups_text
+from etcdpilot.hosts.scripts.snapshots import Listed
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.etcd.v2_api import V2Store
@@ -402,7 +402,7 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
 
     monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
     monkeypatch.setattr("etcdpilot.workflows.backup.backups.take_backup", take_backup)
-    monkeypatch.setattr("etcdpilot.console.backups.saved_text", str)
+    monkeypatch.setattr("etcdpilot.console.results.backups.saved_text", str)
     monkeypatch.setattr("etcdpilot.workflows.backup.prune.prune", prune)
     (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")
     result = run(tmp_path, "backup", "save", "--scheduled")

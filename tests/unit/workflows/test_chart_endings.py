@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.diagnosing.pod_faults import with_pod_faults
+from etcdpilot.diagnosing.pods.pod_faults import with_pod_faults
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.chart_pods import ChartPods
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -16,10 +16,10 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
-from etcdpilot.workflows.repair.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
+from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
+from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
+from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
-from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
 from tests.unit.pod_evidence import (
     CRASHED,
     KUBECTL,

@@ -9,7 +9,7 @@ from etcdpilot.drivers.chart_pods import ChartPods
 from etcdpilot.kube.interface import ExecOutcome
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.pods import CONTAINER
-from etcdpilot.workflows.repair.pods import ChartRepair
+from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from tests.unit.pod_evidence import KUBECTL
 from tests.unit.workflows.repair.runs import unattended
 

@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.pod_faults import with_pod_faults
+from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.pods.pod_faults import with_pod_faults
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
@@ -18,8 +18,8 @@ from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
-from etcdpilot.workflows.repair import chart_pods
-from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
+from etcdpilot.workflows.repair.foreign import chart_pods
+from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.diagnosing.pod_faults import needs_volumes
+from etcdpilot.diagnosing.pods.pod_faults import needs_volumes
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.pod_manager import InPods
@@ -17,8 +17,8 @@ from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.observing.pods.pod_volumes import obstacle_to_repair
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.context.over_pods import installed_member
-from etcdpilot.workflows.repair.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.pods import ChartRepair
+from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
+from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from tests.unit.observing.sample_pods import settings
 from tests.unit.pod_evidence import CRASHED, KILLED, KUBECTL, NO_IMAGE, failing, in_pods
 
@@ -61,7 +61,9 @@ def test_a_volume_that_a_killed_repair_has_blocked_is_read():
 
 async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis(monkeypatch):
     rival = nullcontext(Mock(**{"identity.cluster_id": "another"}))
-    monkeypatch.setattr("etcdpilot.workflows.repair.volume_members.open_external", lambda _: rival)
+    monkeypatch.setattr(
+        "etcdpilot.workflows.repair.foreign.volume_members.open_external", lambda _: rival
+    )
     platform = object.__new__(ChartMembers)
     platform.cluster, platform.diagnosis = Mock(), Mock(evidence=failing(CRASHED))
     with pytest.raises(StalePlanError):

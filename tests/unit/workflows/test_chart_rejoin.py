@@ -13,14 +13,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner
-from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
+from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin
 
 URLS = ("http://m:2380",)
 READY = {"metadata": {"name": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
@@ -108,7 +108,7 @@ class Release:
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
     clock = SimpleNamespace(sleep=AsyncMock())
-    monkeypatch.setattr("etcdpilot.workflows.repair.rejoin.asyncio", clock)
+    monkeypatch.setattr("etcdpilot.workflows.repair.foreign.rejoin.asyncio", clock)
 
 
 @pytest.mark.parametrize("moment", [None, *range(7)])

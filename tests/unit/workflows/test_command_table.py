@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.edit import set_option, set_version
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.cluster_selection import select_cluster
+from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError

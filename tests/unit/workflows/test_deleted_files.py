@@ -10,10 +10,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.applying.restore_steps import keep_deleted_files
-from etcdpilot.hosts.deleted_files import keep_open_files
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
+from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.processes import is_suspended
-from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.next_step import Repair

@@ -17,7 +17,7 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.cli.up import UpOptions, require_same_settings, what_next
 from etcdpilot.clusterfile.edit import set_member
-from etcdpilot.console.dialog import Terminal, confirm
+from etcdpilot.console.changing.dialog import Terminal, confirm
 from etcdpilot.model.errors import (
     Busy,
     EtcdpilotError,

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.selecting.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy

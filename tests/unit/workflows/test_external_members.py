@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.console import external_members
+from etcdpilot.console.results import external_members
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown

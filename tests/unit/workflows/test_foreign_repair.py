@@ -16,9 +16,9 @@ from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.locks import LOOK_FIRST
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
-from etcdpilot.workflows.repair.foreign_certificates import unusable_leaves
-from etcdpilot.workflows.repair.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
+from etcdpilot.workflows.repair.foreign.foreign_certificates import unusable_leaves
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.diagnosing.data import differences_in
+from etcdpilot.diagnosing.database.data import differences_in
 from etcdpilot.model.etcd.comparison import TOO_LARGE, Effort, HashOfPresentKeys, LastRevision
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.workflows.change import matching_keys

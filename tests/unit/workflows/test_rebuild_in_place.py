@@ -7,8 +7,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.console.repair.report import report_text
-from etcdpilot.hosts.member_data import BLOCK_STARTS, SWAP, MemberData
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, SWAP, MemberData
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import Busy, ClusterFailed
 from etcdpilot.model.reports.starts import MemberLocation

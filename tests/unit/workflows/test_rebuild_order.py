@@ -11,9 +11,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.hosts import file_stamps
-from etcdpilot.hosts.disk_room import MEASURE
-from etcdpilot.hosts.member_data import BLOCKER, LOOK, MemberData
+from etcdpilot.hosts.data_directory.disk_room import MEASURE
+from etcdpilot.hosts.data_directory.member_data import BLOCKER, LOOK, MemberData
+from etcdpilot.hosts.scripts import file_stamps
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
 from etcdpilot.model.advice import Remedy

@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.hosts.disk_room import disk_use
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.data_directory.disk_room import disk_use
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.knowledge import Known, Unknown

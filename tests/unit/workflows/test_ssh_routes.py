@@ -7,14 +7,15 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.etcd import dialer
-from etcdpilot.etcd.channels import tls_for
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts import cluster_hosts, route_hints
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.channels import tls_for
+from etcdpilot.etcd.transport.dialer import NOWHERE
+from etcdpilot.hosts import cluster_hosts
+from etcdpilot.hosts.connection import route_hints
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.member_routes import needs_tunnels
-from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.spec.containers import Engine

@@ -13,7 +13,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.workflows.repair.foreign_next_step import keeping_only_writes
+from etcdpilot.workflows.repair.foreign.foreign_next_step import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite

@@ -6,9 +6,9 @@ import grpc
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.connection_problems import no_answer, not_sent
 from etcdpilot.etcd.errors import TlsProblem
-from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE, WATCH, CallKind
+from etcdpilot.etcd.transport.connection_problems import no_answer, not_sent
+from etcdpilot.etcd.transport.methods import LEASE_KEEP_ALIVE, WATCH, CallKind
 from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
 from etcdpilot.model.unreachable import NoAnswer
 from lab.generators.simulate.world.api import EtcdApi

@@ -4,8 +4,8 @@ import posixpath
 from collections import defaultdict
 from pathlib import Path
 
-from etcdpilot.hosts import data_files, disk_room, kept_deletion, kept_folders
-from etcdpilot.hosts.failed_start_scripts import READ_BLOCKS
+from etcdpilot.hosts.data_directory import data_files, disk_room, kept_deletion, kept_folders
+from etcdpilot.hosts.scripts.failed_start_scripts import READ_BLOCKS
 from lab.generators.simulate.world.database import database_of
 from lab.generators.simulate.world.raft_files import inode_of, keep_copy, listing
 from lab.generators.simulate.world.time import EPOCH

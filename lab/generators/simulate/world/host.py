@@ -8,20 +8,20 @@ from pathlib import Path
 from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
-from etcdpilot.hosts import data_files, v2_store
-from etcdpilot.hosts.conditions import CONDITIONS
-from etcdpilot.hosts.connection_errors import unreachable
-from etcdpilot.hosts.data_start import DATA_START
-from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
+from etcdpilot.hosts.connection.connection_errors import unreachable
+from etcdpilot.hosts.connection.shell import lock_lost_on
+from etcdpilot.hosts.data_directory import data_files, v2_store
+from etcdpilot.hosts.data_directory.data_start import DATA_START
+from etcdpilot.hosts.foreign.remote_machine import LINK, PROCESS, SEND
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
-from etcdpilot.hosts.measurements import FIREWALL, LISTEN
-from etcdpilot.hosts.remote_machine import LINK, PROCESS, SEND
-from etcdpilot.hosts.script_output import END
-from etcdpilot.hosts.service_trial import TRY_SERVICE
-from etcdpilot.hosts.shell import lock_lost_on
-from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
-from etcdpilot.hosts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
+from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
+from etcdpilot.hosts.scripts.script_output import END
+from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
+from etcdpilot.hosts.setup.conditions import CONDITIONS
+from etcdpilot.hosts.setup.measurements import FIREWALL, LISTEN
+from etcdpilot.hosts.setup.service_trial import TRY_SERVICE
+from etcdpilot.hosts.setup.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -546,7 +546,7 @@ def data_at(machine, path):
 
 
 def description(machine, name):
-    """Of an etcd that etcdpilot has not installed, as `hosts/inventory.py` prints it."""
+    """Of an etcd that etcdpilot has not installed, as `hosts/scripts/inventory.py` prints it."""
     service, unit = machine.services[name], machine.unit(name)
     flags = dict(argument.partition("=")[::2] for argument in unit.arguments)
     facts = {

@@ -5,7 +5,7 @@ from contextvars import ContextVar
 from dataclasses import replace
 from weakref import WeakValueDictionary
 
-from etcdpilot.hosts.data_files import LIST
+from etcdpilot.hosts.data_directory.data_files import LIST
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, digested
 from etcdpilot.libs.snapshot.table_values import StoredMember

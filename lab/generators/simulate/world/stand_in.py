@@ -1,8 +1,8 @@
-"""What the script in `hosts/stand_in.py` does."""
+"""What the script in `hosts/setup/stand_in.py` does."""
 
 from contextlib import asynccontextmanager
 
-from etcdpilot.hosts.stand_in import SUPERVISE
+from etcdpilot.hosts.setup.stand_in import SUPERVISE
 from etcdpilot.rendering.stand_in import CA, CERTIFICATE, KEY, PLACE
 from lab.generators.simulate.world.machine import File, Unit
 

@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.backups.stream.segments import TimeMark, framed
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.all_changes import answers_from, try_another_member
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
+from etcdpilot.etcd.recipes.all_changes import answers_from, try_another_member
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import ENDED, NOT_KNOWN
 from etcdpilot.libs.snapshot.events import record_name

@@ -6,12 +6,12 @@ from typing import Any
 
 import click
 
-from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.backup_stores import BackupLocation, find_where, with_store
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.recovery.backup_stores import BackupLocation, find_where, with_store
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.workflows.context.dry_run import end_if_dry

@@ -8,13 +8,13 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder
-from etcdpilot.console import backups as views
-from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
-from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.endpoints import opened
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import KEY_PREFIX, TOOLS_FOR_COPIES
+from etcdpilot.console.recovery.backup_stores import Finder, opened_snapshot, with_keys, with_store
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.options import KEY_PREFIX, TOOLS_FOR_COPIES
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Unknown
 

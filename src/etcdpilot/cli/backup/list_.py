@@ -6,10 +6,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import (
+from etcdpilot.console.recovery.backup_stores import (
     BackupLocation,
     Finder,
     names_in,
@@ -19,9 +18,10 @@ from etcdpilot.console.backup_stores import (
     with_store,
     without_signature,
 )
-from etcdpilot.console.cluster_selection import NoClusterFile
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import TOOLS_IMAGE
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.cluster_selection import NoClusterFile
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.options import TOOLS_IMAGE
 
 FOLDER = click.Path(file_okay=False, resolve_path=True)
 
@@ -70,7 +70,7 @@ def list_(
     if where is not None:
         document = list_store(call, where, url)
     if only_kept is not False and (is_about_members or not url):
-        from etcdpilot.console import kept_copies
+        from etcdpilot.console.recovery import kept_copies
 
         kept = kept_copies.without_hosts(where.chosen) if where and not is_about_members else None
         kept = kept or asyncio.run(
@@ -88,7 +88,7 @@ def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict
     from etcdpilot.backups.interface import StorePair
     from etcdpilot.backups.store_urls import open_store
     from etcdpilot.backups.verification import backups
-    from etcdpilot.console.moments import periods_document, periods_text
+    from etcdpilot.console.recovery.moments import periods_document, periods_text
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     stored, chains = asyncio.run(chains_in(where.store, where.cluster, where.chosen.state).own())

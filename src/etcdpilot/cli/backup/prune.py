@@ -9,19 +9,26 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import backups as views
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import (
+from etcdpilot.console.changing.dialog import confirm
+from etcdpilot.console.groups import flag
+from etcdpilot.console.recovery.backup_stores import (
     BackupLocation,
     find_where,
     with_lineage,
     with_store,
     without_signature,
 )
-from etcdpilot.console.dialog import confirm
-from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import KEEP, KEEP_RULES, TOOLS_IMAGE
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.invocation import (
+    DRY_RUN,
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting.options import KEEP, KEEP_RULES, TOOLS_IMAGE
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.dry_run import end_if_dry
@@ -88,7 +95,7 @@ def prune(
     where = find_where(call.file, call.state, url) if prunes_store else None
     done, exit_code, about_copies = call.yes and not call.dry_run, 0, {}
     if kept_copies:
-        from etcdpilot.console.pruned_copies import PruneRequest, pruning_document
+        from etcdpilot.console.recovery.pruned_copies import PruneRequest, pruning_document
 
         call = replace(call, external=call.external.with_password())
         request = PruneRequest(call, names, accept_data_loss, data_dir, wal_dir, tools_image)

@@ -8,12 +8,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import backups as views
 from etcdpilot.console.advice import warn
-from etcdpilot.console.backup_stores import find_where, with_store
-from etcdpilot.console.endpoints import AnyCluster, opened
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.recovery.backup_stores import find_where, with_store
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.endpoints import AnyCluster, opened
+from etcdpilot.console.selecting.invocation import (
+    DRY_RUN,
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.context.dry_run import end_if_dry

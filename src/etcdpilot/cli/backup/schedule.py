@@ -7,13 +7,13 @@ from functools import partial
 import click
 
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.as_root import continue_as_root
-from etcdpilot.console.changes import maintain
-from etcdpilot.console.cluster_selection import read
+from etcdpilot.console.changing.as_root import continue_as_root
+from etcdpilot.console.changing.changes import maintain
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
-from etcdpilot.console.options import KEEP
-from etcdpilot.console.timers import print_installed, print_removed
+from etcdpilot.console.results.timers import print_installed, print_removed
+from etcdpilot.console.selecting.cluster_selection import read
+from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.console.selecting.options import KEEP
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import click
 
-from etcdpilot.console import backups as views
-from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
-from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import KEY_PREFIX
+from etcdpilot.console.recovery.backup_stores import Finder, opened_snapshot, with_keys, with_store
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.options import KEY_PREFIX
 
 
 @click.command()

@@ -4,9 +4,9 @@ import asyncio
 
 import click
 
-from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.dialog import confirm
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.console.changing.dialog import confirm
+from etcdpilot.console.selecting.cluster_selection import select_cluster
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.model.units import plural
 from etcdpilot.workflows.context.dry_run import end_if_dry
 

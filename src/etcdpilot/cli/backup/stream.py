@@ -11,9 +11,9 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.backup_stores import with_store
-from etcdpilot.console.endpoints import opened
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.recovery.backup_stores import with_store
+from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.cluster import ClusterSpec

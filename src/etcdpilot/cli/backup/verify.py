@@ -10,14 +10,20 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import shown
-from etcdpilot.console.backup_stores import Finder, is_path, key_options, with_keys, with_store
-from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.recovery.backup_stores import (
+    Finder,
+    is_path,
+    key_options,
+    with_keys,
+    with_store,
+)
+from etcdpilot.console.results import backups as views
+from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.selecting.endpoints import ExternalCluster, choose_cluster, opened
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

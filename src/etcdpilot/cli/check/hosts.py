@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark, more_about
 from etcdpilot.model.units import milliseconds, size
 
@@ -51,7 +51,7 @@ def hosts(call: Invocation, load: str) -> None:
 
 
 def as_text(report: HostReport) -> str:
-    from etcdpilot.console.diagnosis import finding_text
+    from etcdpilot.console.findings.diagnosis import finding_text
     from etcdpilot.model.advice import Remedy
     from etcdpilot.model.reports.finding_groups import folded, merged
 

@@ -8,9 +8,16 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.endpoints import opened
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.endpoints import opened
+from etcdpilot.console.selecting.invocation import (
+    DRY_RUN,
+    ENDPOINTS_ONLY,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.units import milliseconds, size
 from etcdpilot.workflows.context.dry_run import end_if_dry

@@ -12,7 +12,7 @@ import click
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, finding_document
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.spec.certificates import name_text
 

@@ -13,7 +13,7 @@ import click
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

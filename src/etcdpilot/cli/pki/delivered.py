@@ -6,7 +6,7 @@ import click
 
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import marked
 from etcdpilot.model.advice import Remedy
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import marked
 from etcdpilot.model.advice import Remedy
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted

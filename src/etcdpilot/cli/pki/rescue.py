@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import (
+from etcdpilot.console.changing.dialog import (
     Terminal,
     cluster_and_place,
     confirm,
@@ -16,8 +16,16 @@ from etcdpilot.console.dialog import (
     confirm_steps,
 )
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
-from etcdpilot.console.options import yes_i_mean
+from etcdpilot.console.selecting.invocation import (
+    DIFF,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    YES,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting.options import yes_i_mean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import StopMembers

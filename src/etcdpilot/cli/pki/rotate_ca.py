@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import say, shown
-from etcdpilot.console.certificates import question_about_clients
-from etcdpilot.console.dialog import Terminal, confirm_steps
+from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.results.certificates import question_about_clients
+from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.state.rotation import PHASES, RotationPhase

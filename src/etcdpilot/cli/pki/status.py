@@ -5,9 +5,9 @@ import sys
 
 import click
 
-from etcdpilot.console.certificates import report_document, report_text
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, opened
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.results.certificates import report_document, report_text
+from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, opened
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 
 

@@ -12,11 +12,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.backup_stores import Finder, is_on_member
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import DIFF, ENDPOINTS, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import TOOLS_FOR_COPIES
-from etcdpilot.console.recoveries import RECOVERY, recover_cluster
+from etcdpilot.console.recovery.backup_stores import Finder, is_on_member
+from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
+from etcdpilot.console.selecting.invocation import (
+    DIFF,
+    ENDPOINTS,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting.options import TOOLS_FOR_COPIES
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVER_DATA
@@ -100,7 +108,7 @@ def data(
         options = RestoreOptions(RECOVER_DATA, lost, keep_revisions, accept_data_loss)
         recover_cluster(call, options, member, meant, base)
         return
-    from etcdpilot.console.salvage import salvaged_file_document, salvaged_file_text
+    from etcdpilot.console.recovery.salvage import salvaged_file_document, salvaged_file_text
     from etcdpilot.workflows.backup.salvage import SalvageOrder
 
     refuse_options(of_cluster, "is for the members of a cluster, and cannot be used with PATH")

@@ -2,9 +2,9 @@
 
 import click
 
-from etcdpilot.console.changes import maintain
+from etcdpilot.console.changing.changes import maintain
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
+from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
 @click.command()

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import click
 
-from etcdpilot.console import status
-from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.changing.dialog import Terminal, confirm_steps
+from etcdpilot.console.findings import status
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
+from etcdpilot.console.selecting.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
 @click.command()

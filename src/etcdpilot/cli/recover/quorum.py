@@ -4,8 +4,8 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, Invocation, shared
-from etcdpilot.console.recoveries import RECOVERY, recover_cluster
+from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
+from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, Invocation, shared
 
 
 @click.command()

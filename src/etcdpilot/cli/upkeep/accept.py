@@ -2,9 +2,9 @@
 
 import click
 
-from etcdpilot.console import maintenance as texts
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.results import maintenance as texts
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 
 
 @click.command()

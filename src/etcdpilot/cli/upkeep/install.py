@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.as_root import continue_as_root
+from etcdpilot.console.changing.as_root import continue_as_root
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.timers import print_installed, print_removed
+from etcdpilot.console.results.timers import print_installed, print_removed
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster

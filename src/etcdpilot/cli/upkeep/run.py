@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from etcdpilot.console import documents, endpoints
-from etcdpilot.console import maintenance as texts
+from etcdpilot.console import documents
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.cluster_queries import find_diagnosis
-from etcdpilot.console.cluster_selection import find_default
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.results import maintenance as texts
+from etcdpilot.console.selecting import endpoints
+from etcdpilot.console.selecting.cluster_queries import find_diagnosis
+from etcdpilot.console.selecting.cluster_selection import find_default
+from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.files.environment import IS_TIMER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 import click
 
-from etcdpilot.console import maintenance as texts
-from etcdpilot.console.invocation import (
+from etcdpilot.console.results import maintenance as texts
+from etcdpilot.console.selecting.invocation import (
     FILE,
     OUTPUT,
     Invocation,

@@ -9,8 +9,8 @@ from contextlib import contextmanager, nullcontext, suppress
 
 import click
 
-from etcdpilot.console.dialog import Terminal
-from etcdpilot.console.progress import DISPLAY
+from etcdpilot.console.changing.dialog import Terminal
+from etcdpilot.console.changing.progress import DISPLAY
 from etcdpilot.console.repair.status_line import StatusLine
 from etcdpilot.console.text import clean
 from etcdpilot.libs.countdown import time_left

@@ -2,15 +2,15 @@
 
 import asyncio
 
-from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.repair.terminal import RepairTerminal
+from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
+from etcdpilot.workflows.repair.foreign.pod_replacement import replace_pod
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
-from etcdpilot.workflows.repair.pod_replacement import replace_pod
 
 
 class ReplacementTerminal(RepairTerminal):

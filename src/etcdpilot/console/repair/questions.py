@@ -6,7 +6,7 @@ from itertools import chain
 
 import click
 
-from etcdpilot.console.dialog import ask, prompting
+from etcdpilot.console.changing.dialog import ask, prompting
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import CHANGE_DECLINED

@@ -7,11 +7,11 @@ from typing import Any
 
 from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
+from etcdpilot.console.changing.way_back import way_back_document, way_back_text
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.losses import loss_document
-from etcdpilot.console.restores import RestoreOutcome, tasks_text
+from etcdpilot.console.recovery.restores import RestoreOutcome, tasks_text
 from etcdpilot.console.text import clean, marked, wrapped
-from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import LeftUnhealthy

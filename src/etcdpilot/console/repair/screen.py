@@ -12,14 +12,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import ignoring_closed_output
+from etcdpilot.console.changing.dialog import ignoring_closed_output
 from etcdpilot.console.losses import cause_lines, consequence_texts, copies_text
 from etcdpilot.console.repair.heartbeat import Heartbeat
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.losses import DataTrouble, LossReport
 
 if TYPE_CHECKING:
-    from etcdpilot.console.copy_table import CopyTable
+    from etcdpilot.console.recovery.copy_table import CopyTable
 
 CopyKey = tuple[str, int | None, bool]  # its name, its revision, and whether it is to be used
 
@@ -110,8 +110,12 @@ class RepairScreen:
 
     def print_comparison(self, table: CopyTable) -> None:
         """Print what reading the copies has shown. Their table is left out if it adds nothing."""
-        from etcdpilot.console.copy_table import USED
-        from etcdpilot.console.recoveries import comparison_text, decisive_rows, is_unremarkable
+        from etcdpilot.console.recovery.copy_table import USED
+        from etcdpilot.console.recovery.recoveries import (
+            comparison_text,
+            decisive_rows,
+            is_unremarkable,
+        )
 
         self.print_once(*cause_lines(table.causes))
         rows = decisive_rows(table.rows)

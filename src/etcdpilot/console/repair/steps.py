@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, ClassVar
 
-from etcdpilot.console import plans
-from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.changing import plans
+from etcdpilot.console.changing.dialog import Terminal
 from etcdpilot.console.repair.heartbeat import CHECKING
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.text import clean, marked

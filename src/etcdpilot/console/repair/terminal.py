@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.console import endpoints
 from etcdpilot.console.advice import select, selection
-from etcdpilot.console.backup_stores import Finder
-from etcdpilot.console.changes import format_for
-from etcdpilot.console.diagnosis import finding_text
-from etcdpilot.console.dialog import confirm, confirm_steps, prompting, steps_of
+from etcdpilot.console.changing.changes import format_for
+from etcdpilot.console.changing.dialog import confirm, confirm_steps, prompting, steps_of
 from etcdpilot.console.documents import dump
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.findings.diagnosis import finding_text
+from etcdpilot.console.recovery.backup_stores import Finder
+from etcdpilot.console.recovery.restores import RestoreOutcome, after_text, restore_outcome
 from etcdpilot.console.repair import report as reports
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.repair.steps import PlanPrinter
-from etcdpilot.console.restores import RestoreOutcome, after_text, restore_outcome
+from etcdpilot.console.selecting import endpoints
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -123,7 +123,7 @@ class RepairTerminal:
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
         """Print how the copies of the data compare with `best`, which a rebuild would use."""
-        from etcdpilot.console.copy_table import copy_table
+        from etcdpilot.console.recovery.copy_table import copy_table
 
         table = copy_table(copies, best)
         self.has_uncounted_loss = table.has_uncounted_loss

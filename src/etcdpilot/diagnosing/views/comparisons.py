@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import is_on, statuses_of
-from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
+from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.code_names import CONFIGURATION_NOT_LOADED

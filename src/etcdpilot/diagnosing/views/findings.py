@@ -4,18 +4,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, standing
-from etcdpilot.diagnosing.option_edits import (
+from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name
+from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
+from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
+from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
+from etcdpilot.diagnosing.wording.option_edits import (
     change_options,
     file_edits,
     installed_as,
     target_of,
     with_same_data,
 )
-from etcdpilot.diagnosing.restart_steps import with_edits
-from etcdpilot.diagnosing.start_faults import failed_members, running_name
-from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
-from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
-from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
+from etcdpilot.diagnosing.wording.restart_steps import with_edits
 from etcdpilot.model.advice import Act, Advice, Command, instruct
 from etcdpilot.model.code_names import (
     BAD_OPTION_VALUE,

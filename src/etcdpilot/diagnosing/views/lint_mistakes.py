@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.data import active_alarms
-from etcdpilot.diagnosing.option_edits import OF_PACKAGES
+from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
+from etcdpilot.diagnosing.wording.option_edits import OF_PACKAGES
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.option_rules import DESTRUCTIVE
 from etcdpilot.lint.releases import EVERY_LINE, Releases

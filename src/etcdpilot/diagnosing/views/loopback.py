@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.diagnosing.option_edits import restart_with
-from etcdpilot.diagnosing.start_faults import entries_of
+from etcdpilot.diagnosing.faults.start_faults import entries_of
 from etcdpilot.diagnosing.views.member import MemberComparison
+from etcdpilot.diagnosing.wording.option_edits import restart_with
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.facts import Ailment, AilmentKind, FindingFacts, Fix

@@ -12,7 +12,12 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.diagnosing.cluster_state import is_on, standing
-from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember, entries_of, running_name
+from etcdpilot.diagnosing.faults.start_faults import (
+    NOT_READ,
+    FailedMember,
+    entries_of,
+    running_name,
+)
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice

@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.option_edits import change_options, file_edits
 from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.diagnosing.views.whole_files import without_options
+from etcdpilot.diagnosing.wording.option_edits import change_options, file_edits
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import NEXT_START_FAILS, NEXT_START_LOSES_DATA

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Iterator, Mapping
 
-from etcdpilot.diagnosing.option_edits import target_of
-from etcdpilot.diagnosing.start_faults import entries_of
+from etcdpilot.diagnosing.faults.start_faults import entries_of
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
+from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.etcd_options import BY_NAME

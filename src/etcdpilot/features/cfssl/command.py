@@ -20,7 +20,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.invocation import together
+from etcdpilot.console.selecting.invocation import together
 from etcdpilot.console.text import clean
 from etcdpilot.features.cfssl.errors import CfsslError, CommandFailed
 from etcdpilot.files import user_files

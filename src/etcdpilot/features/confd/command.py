@@ -8,7 +8,7 @@ import click
 from click import get_current_context
 
 from etcdpilot import __version__
-from etcdpilot.console.cluster_selection import select_cluster
+from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.features.confd.values import CommandLine, ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder

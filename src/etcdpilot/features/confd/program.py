@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.loops import Confd, one_line
 from etcdpilot.features.confd.settings import read_settings

@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
-from etcdpilot.console.endpoints import ExternalCluster, if_managed
+from etcdpilot.console.selecting.endpoints import ExternalCluster, if_managed
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.rotation import RotationPhase

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.diagnosis import QUESTIONS
-from etcdpilot.diagnosing.questions import health_answers
+from etcdpilot.console.findings.diagnosis import QUESTIONS
+from etcdpilot.diagnosing.summary.questions import health_answers
 from etcdpilot.features.dashboard.clusters import DIAGNOSE_SECONDS
 from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.features.dashboard.pieces import label, local, when, with_code

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.lost_data import data_faults
+from etcdpilot.diagnosing.faults.lost_data import data_faults
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import with_code
 from etcdpilot.model.code_names import (

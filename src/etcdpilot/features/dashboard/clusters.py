@@ -11,9 +11,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from etcdpilot.console.backup_stores import find_where
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, described_by_file, opened
 from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.recovery.backup_stores import find_where
+from etcdpilot.console.selecting.endpoints import (
+    AnyCluster,
+    ExternalCluster,
+    described_by_file,
+    opened,
+)
 from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import decrypt_with
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, choose_cluster
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import ENDPOINTS_ONLY, Invocation, shared
+from etcdpilot.console.recovery.backup_stores import decrypt_with
+from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, choose_cluster
+from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.model.selection import Selection

@@ -150,7 +150,7 @@ async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedClust
 
 
 def keys_in(snapshot: BackupInput, prefix: bytes) -> list[KeyValue]:
-    from etcdpilot.console.backup_stores import opened_snapshot
+    from etcdpilot.console.recovery.backup_stores import opened_snapshot
     from etcdpilot.workflows.keys.backup_keys import sorted_keys
 
     with opened_snapshot(snapshot) as database:

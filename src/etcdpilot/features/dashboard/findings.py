@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.member_blocks import member_blocks
+from etcdpilot.diagnosing.summary.member_blocks import member_blocks
 from etcdpilot.features.dashboard.actions import WITHOUT_HOSTS, suggested_action
 from etcdpilot.features.dashboard.health import title_of
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag

@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpilot.console.space import percent
-from etcdpilot.diagnosing.forecast import Forecast, forecast_from
-from etcdpilot.diagnosing.questions import health_answers
-from etcdpilot.diagnosing.running_change import other_faults
+from etcdpilot.console.results.space import percent
+from etcdpilot.diagnosing.database.forecast import Forecast, forecast_from
+from etcdpilot.diagnosing.members.running_change import other_faults
+from etcdpilot.diagnosing.summary.questions import health_answers
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
 from etcdpilot.model.codes.codes import EXPLANATIONS

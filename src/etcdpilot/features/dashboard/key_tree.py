@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.kv import Kv
+    from etcdpilot.etcd.api.kv import Kv
     from etcdpilot.model.etcd.answers import RangeResult
 
 MOST = 200  # rows of one page

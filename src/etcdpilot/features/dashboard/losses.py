@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.copy_table import USED, CopyRow, CopyTable
+from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import card, label, notice, paragraphs, table, whole
 from etcdpilot.model.losses import ListedCopy, LossReport

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.documents import member_document
-from etcdpilot.console.space import percent
+from etcdpilot.console.results.space import percent
 from etcdpilot.diagnosing.thresholds import LAGGING, SLOW_SYNC
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar, shown_value

@@ -15,9 +15,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.dialog import require_named_removals
-from etcdpilot.console.endpoints import execute_on, preview_on
+from etcdpilot.console.changing.dialog import require_named_removals
 from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.selecting.endpoints import execute_on, preview_on
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.codec import encode

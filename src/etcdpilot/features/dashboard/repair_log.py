@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from etcdpilot.console.copy_table import CopyTable
+from etcdpilot.console.recovery.copy_table import CopyTable
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossCause, LossReport

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.copy_table import CopyTable
-from etcdpilot.console.restores import RESCUE_GAP
+from etcdpilot.console.recovery.copy_table import CopyTable
+from etcdpilot.console.recovery.restores import RESCUE_GAP
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.features.dashboard.causes import data_causes_view
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag

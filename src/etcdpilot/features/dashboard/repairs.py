@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.copy_table import copy_table
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.recovery.copy_table import copy_table
+from etcdpilot.console.recovery.restores import tasks_after_restore
 from etcdpilot.console.repair.terminal import RepairTerminal
-from etcdpilot.console.restores import tasks_after_restore
+from etcdpilot.console.selecting.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.features.dashboard.repair_log import Entry, Message, RepairLog, Restored, StepResult
 from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import rendered

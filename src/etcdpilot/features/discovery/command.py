@@ -9,7 +9,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import Command
@@ -121,7 +121,7 @@ def new(
     key: str | None,
 ) -> None:
     """Create a token, and print the options for etcd."""
-    from etcdpilot.etcd import discovery as making
+    from etcdpilot.etcd.v2 import discovery as making
 
     asked = [each for each in (url, v2_keys, endpoints) if each]
     if len(asked) != 1:

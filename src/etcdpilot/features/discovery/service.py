@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.etcd.tls_context import readable
-from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.etcd.transport.tls_context import readable
+from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.features.discovery.protocol import DiscoveryResponse, text
 from etcdpilot.features.discovery.registry import Registry
 from etcdpilot.features.discovery.request_handler import (

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.backup_stores import Finder
-from etcdpilot.console.cluster_selection import Callback
-from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.endpoints import ExternalCluster, logged_in
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.recovery.backup_stores import Finder
+from etcdpilot.console.selecting.cluster_selection import Callback
+from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.selecting.endpoints import ExternalCluster, logged_in
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
-from etcdpilot.etcd.permissions import KEY_PERMISSIONS
+from etcdpilot.etcd.transport.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError

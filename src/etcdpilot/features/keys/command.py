@@ -15,10 +15,10 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.groups import Verbs, flag, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, Invocation
-from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.backup_stores import with_keys, with_store
+from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.selecting.invocation import DRY_RUN, Invocation
 from etcdpilot.console.text import columns, printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
 from etcdpilot.features.keys.export_commands import diff, export, import_
@@ -249,7 +249,7 @@ def ls(where: KeyCluster, names: tuple[str, ...], depth: int, sizes: bool) -> No
 
 
 async def show_sizes(where: KeyCluster) -> None:
-    from etcdpilot.console.space import PREFIX_COLUMNS, prefix_document, prefix_rows
+    from etcdpilot.console.results.space import PREFIX_COLUMNS, prefix_document, prefix_rows
     from etcdpilot.observing.keys.contents import scan
 
     async with where.client() as client:
@@ -398,7 +398,7 @@ def flannel(where: KeyCluster, source: Path, prefix: str) -> None:
 
 
 async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, bool]:
-    from etcdpilot.etcd.v2_api import put_v2
+    from etcdpilot.etcd.v2.v2_api import put_v2
     from etcdpilot.workflows.keys.writes import put as write
 
     async with where.connection() as connection:

@@ -3,7 +3,7 @@
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.dialog import confirm, wait_for_answer
+from etcdpilot.console.changing.dialog import confirm, wait_for_answer
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied

@@ -13,10 +13,10 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import warn
-from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import DRY_RUN
-from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.recovery.backup_stores import with_keys, with_store
+from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.selecting.invocation import DRY_RUN
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy

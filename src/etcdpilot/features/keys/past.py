@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.backup_stores import opened_snapshot
-from etcdpilot.console.cluster_selection import NoClusterFile, find_file
-from etcdpilot.console.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.recovery.backup_stores import opened_snapshot
+from etcdpilot.console.recovery.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.selecting.cluster_selection import NoClusterFile, find_file
 from etcdpilot.console.text import clean
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.features.keys.arguments import KeyCluster

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.api.range_pages import FIRST_PAGE
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.etcd.range_pages import FIRST_PAGE
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import Header, WatchEvent

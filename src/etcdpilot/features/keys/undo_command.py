@@ -13,11 +13,11 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import key_options, with_keys, with_store
 from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.groups import flag
-from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
-from etcdpilot.console.options import TOOLS_FOR_COPIES
+from etcdpilot.console.recovery.backup_stores import key_options, with_keys, with_store
+from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.selecting.options import TOOLS_FOR_COPIES
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
@@ -91,7 +91,7 @@ async def carry_out(
     past: PastState, prefix: bytes, revision: int, options: dict[str, bool], dry_run: bool
 ) -> tuple[KeyUndo, Path | None]:
     """Return the work, and the file with the keys that it has replaced."""
-    from etcdpilot.console.dialog import confirm, wait_for_answer
+    from etcdpilot.console.changing.dialog import confirm, wait_for_answer
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.undo_copies import keep_replaced
     from etcdpilot.workflows.keys.undo import KeyUndo

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.results.values import HIDDEN, read, value_lines
 from etcdpilot.console.text import printable, terminal_width
-from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
 from etcdpilot.model.etcd.answers import EventType, WatchEvent

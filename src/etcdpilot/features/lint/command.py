@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.libs.saved_text import changed_lines
 from etcdpilot.model.advice import UNSELECTED
@@ -141,7 +141,7 @@ def wanted_releases(text: str | None) -> Releases:
 
 
 def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:
-    from etcdpilot.console.dialog import confirm
+    from etcdpilot.console.changing.dialog import confirm
     from etcdpilot.features.lint.input_files import require_unchanged, write_document
 
     files = [(old, new) for old, new in changed if old.name != "-"]

@@ -15,9 +15,9 @@ from datetime import UTC, datetime, timedelta
 from typing import Generic, TypeVar
 
 from etcdpilot.backups.verification import backups
-from etcdpilot.console.backup_stores import find_where
-from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.endpoints import (
+from etcdpilot.console.recovery.backup_stores import find_where
+from etcdpilot.console.selecting.cluster_selection import select_cluster
+from etcdpilot.console.selecting.endpoints import (
     ExternalCluster,
     choose_cluster,
     described_by_file,
@@ -25,8 +25,8 @@ from etcdpilot.console.endpoints import (
 )
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.data import digests_in, quota_of
-from etcdpilot.diagnosing.forecast import forecast_from
+from etcdpilot.diagnosing.database.data import digests_in, quota_of
+from etcdpilot.diagnosing.database.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.libs.values import dataclass

@@ -10,14 +10,21 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.endpoints import (
+from etcdpilot.console.groups import Verbs, flag, renamed_option
+from etcdpilot.console.selecting.endpoints import (
     AnyCluster,
     absolute,
     from_anywhere,
     opened,
 )
-from etcdpilot.console.groups import Verbs, flag, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import (
+    DRY_RUN,
+    ENDPOINTS_ONLY,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster

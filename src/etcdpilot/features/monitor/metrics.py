@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from prometheus_client.core import GaugeMetricFamily
 
 from etcdpilot.console.advice import shown
-from etcdpilot.diagnosing.data import active_alarms
+from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType

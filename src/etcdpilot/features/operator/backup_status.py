@@ -4,7 +4,7 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.backups.catalogue import StoredBackups, backups
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.features.operator.conditions import Document, ResourceCondition, timestamp
 from etcdpilot.features.operator.kubectl_advice import LONGEST
 from etcdpilot.features.operator.status_writer import ResourceReport

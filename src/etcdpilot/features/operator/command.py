@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.workflows.context.dry_run import end_if_dry
@@ -190,7 +190,7 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
 
     With the DIGEST of the plan, nothing is asked.
     """
-    from etcdpilot.console.dialog import confirm
+    from etcdpilot.console.changing.dialog import confirm
     from etcdpilot.console.documents import fields_of
     from etcdpilot.features.operator.pending_plan import waiting_plan
     from etcdpilot.model.spec.resources import APPROVE

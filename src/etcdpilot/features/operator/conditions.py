@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from etcdpilot.clusterfile.resource import section
-from etcdpilot.diagnosing.member_blocks import member_blocks
+from etcdpilot.diagnosing.summary.member_blocks import member_blocks
 from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -20,7 +20,7 @@ from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.kept_copies import opened_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.repair.backups import LATEST
+from etcdpilot.workflows.repair.own.backups import LATEST
 
 
 @dataclass(frozen=True, slots=True)

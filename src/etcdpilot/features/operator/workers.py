@@ -23,7 +23,7 @@ from dataclasses import asdict, replace
 from importlib import import_module
 from typing import NoReturn
 
-from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
+from etcdpilot.etcd.transport.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.files.permissions import SAFE
 from etcdpilot.model.spec.watch import WATCH_VARIABLE

@@ -16,10 +16,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, choose_cluster, opened
 from etcdpilot.console.groups import flag
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.selecting.cluster_selection import select_cluster
+from etcdpilot.console.selecting.endpoints import (
+    AnyCluster,
+    ExternalCluster,
+    choose_cluster,
+    opened,
+)
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.records import SIZES

@@ -5,10 +5,10 @@ from itertools import zip_longest
 
 from rich.text import Text
 
-from etcdpilot.console.status import quorum_text
+from etcdpilot.console.findings.status import quorum_text
 from etcdpilot.console.text import clean, printable
 from etcdpilot.diagnosing import thresholds
-from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA
+from etcdpilot.diagnosing.database.forecast import TOO_LITTLE_DATA
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.status import ROLES
 from etcdpilot.model.units import milliseconds, plural, size, time_text

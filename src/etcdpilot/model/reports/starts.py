@@ -194,7 +194,7 @@ class ListedFile:
     owner: str
     mode: int  # with its type
     changed: float  # its ctime
-    stamp: str = field(default="", compare=False)  # see `hosts/file_stamps.py`
+    stamp: str = field(default="", compare=False)  # see `hosts/scripts/file_stamps.py`
 
 
 class FileState(Enum):

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.dialer import opening_seconds
+from etcdpilot.etcd.transport.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY

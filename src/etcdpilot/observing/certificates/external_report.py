@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
-from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
+from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
 from etcdpilot.model.advice import Act, Advice, Remedy, instruct
 from etcdpilot.model.code_names import (
     BAD_TLS_FILE,

@@ -7,7 +7,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.errors import HostFailed

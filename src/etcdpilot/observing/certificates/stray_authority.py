@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.hosts.remote_machine import RemoteMachine
+from etcdpilot.hosts.foreign.remote_machine import RemoteMachine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding

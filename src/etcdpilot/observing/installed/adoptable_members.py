@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
-from etcdpilot.hosts import static_pods
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
-from etcdpilot.hosts.remote_machine import read_from
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.foreign import static_pods
+from etcdpilot.hosts.foreign.remote_machine import read_from
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.hosts.scripts.programs import OF_ROOT, VERSION_OF
+from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE

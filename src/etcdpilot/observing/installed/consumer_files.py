@@ -63,7 +63,7 @@ async def look_at_secret(consumer: ConsumerSpec) -> ConsumerObservation:
 
 
 async def look_at_kubeadm(host: ConsumerHost) -> Known[KubeadmConfig] | Absent | Unknown:
-    from etcdpilot.hosts.kubeadm_config import read_config
+    from etcdpilot.hosts.foreign.kubeadm_config import read_config
     from etcdpilot.rendering.kubeadm_config import external_etcd
 
     try:

@@ -5,7 +5,7 @@ import re
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import OWN_ENGINE, Engine
 from etcdpilot.model.state.installed import HostInspection, InstalledMember

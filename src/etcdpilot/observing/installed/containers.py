@@ -14,7 +14,7 @@ from functools import partial
 from string import Template
 from typing import Any
 
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.sentences import clean

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.this_machine import ANCESTORS, ETCD_NAME, VARIABLES
+from etcdpilot.hosts.foreign.this_machine import ANCESTORS, ETCD_NAME, VARIABLES
 from etcdpilot.model.state.installed import MachineAccess
 from etcdpilot.observing.installed.machine_files import absolute, text_of, text_or_nothing
 

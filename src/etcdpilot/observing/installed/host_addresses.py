@@ -7,7 +7,7 @@ would not show that, because two members with the default options have the same 
 
 from collections.abc import Sequence
 
-from etcdpilot.hosts.route_hints import resolve
+from etcdpilot.hosts.connection.route_hints import resolve
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.spec.containers import PortBinding

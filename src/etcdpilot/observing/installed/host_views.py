@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 
-from etcdpilot.hosts.failed_start_scripts import TLS_FILES
-from etcdpilot.hosts.same_process import SAME_PROCESS
-from etcdpilot.hosts.script_output import UNLESS_KILLED, Answers, complete_answers
+from etcdpilot.hosts.scripts.failed_start_scripts import TLS_FILES
+from etcdpilot.hosts.scripts.same_process import SAME_PROCESS
+from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED, Answers, complete_answers
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in

@@ -6,7 +6,7 @@ They are only shown. Nothing that is found here becomes a member, so no command 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.hosts.script_output import Answers, answers
+from etcdpilot.hosts.scripts.script_output import Answers, answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.redaction import redacted
 from etcdpilot.model.reports.member_blocks import ManagerReport, MemberBlock, QuotedLine

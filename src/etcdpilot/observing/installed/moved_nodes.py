@@ -5,7 +5,7 @@ import posixpath
 import re
 from collections.abc import Iterable
 
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in

@@ -1,7 +1,7 @@
 """Compares the process of an installed member with what its next start would find."""
 
 from etcdpilot.files.scripts import script_beside
-from etcdpilot.hosts.script_output import Answers
+from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.model.state.installed import FileRole, InstalledMember, NextStart
 from etcdpilot.observing.installed.start_needs import (
     CHECK_NEEDS,

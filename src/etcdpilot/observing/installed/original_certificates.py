@@ -60,7 +60,7 @@ async def with_original_certificates(
 async def original_member(name: str, host: HostObservation, hosts: ClusterHosts) -> InstalledMember:
     """Return the process that has its data, as after a start by hand, or else what its service
     would start. Raises ValueError."""
-    from etcdpilot.hosts.remote_machine import read_from
+    from etcdpilot.hosts.foreign.remote_machine import read_from
     from etcdpilot.observing.installed.etcd_processes import read_process
     from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
     from etcdpilot.observing.installed.unmanaged import of_process

@@ -10,12 +10,12 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.etcd import dialer
-from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, uses_auto_tls
-from etcdpilot.etcd.dialer import client_hello
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint, is_endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, uses_auto_tls
+from etcdpilot.etcd.transport.dialer import client_hello
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.peer_urls import urls_in

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.transport.dialer import NOWHERE
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.spec.containers import PortBinding

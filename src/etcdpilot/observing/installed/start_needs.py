@@ -11,7 +11,7 @@ from contextlib import suppress
 from enum import StrEnum
 from typing import NamedTuple
 
-from etcdpilot.hosts.script_output import Answers, answers
+from etcdpilot.hosts.scripts.script_output import Answers, answers
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError

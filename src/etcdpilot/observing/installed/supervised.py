@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.hosts.programs import NOT_OF_ROOT
-from etcdpilot.hosts.supervisord import STATUS, with_status
+from etcdpilot.hosts.foreign.supervisord import STATUS, with_status
+from etcdpilot.hosts.scripts.programs import NOT_OF_ROOT
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.hosts.programs import NOT_OF_ROOT
+from etcdpilot.hosts.scripts.programs import NOT_OF_ROOT
 from etcdpilot.model.advice import Command, Placeholder, Word
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME

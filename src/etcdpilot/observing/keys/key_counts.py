@@ -4,10 +4,10 @@ import asyncio
 from contextlib import ExitStack
 from pathlib import Path
 
+from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, Pager
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Denied
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.etcd.range_pages import LARGEST_PAGE, Pager
 from etcdpilot.libs.key_tally import HashedKeys, KeyTally
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions, records

@@ -11,8 +11,8 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.api.watch import Watcher
     from etcdpilot.etcd.client import CoreClient
-    from etcdpilot.etcd.watch import Watcher
 
 # How long the watch of a history must be quiet: etcd sends what is old every 100 ms.
 QUIET_SECONDS, LONGEST_SECONDS = 0.35, 30.0

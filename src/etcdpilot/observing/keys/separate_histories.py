@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import compress, product
 
+from etcdpilot.etcd.api.txn import SortBy
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.etcd.txn import SortBy
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, UNAPPLIED_ENTRIES, digested, have_diverged
 from etcdpilot.model.errors import ClusterFailed

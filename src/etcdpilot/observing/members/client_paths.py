@@ -12,11 +12,11 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.dialer import DETOURS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession, NotHttp, get
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.etcd.v2_api import v2_store_at
+from etcdpilot.etcd.transport.dialer import DETOURS
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.v2.v2_api import v2_store_at
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl, is_address, is_own_machine
 from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix

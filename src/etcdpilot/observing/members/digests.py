@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 
 from google_crc32c import extend
 
+from etcdpilot.etcd.api.range_pages import FIRST_PAGE, PAGE_BYTES, Pager
 from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.etcd.range_pages import FIRST_PAGE, PAGE_BYTES, Pager
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult

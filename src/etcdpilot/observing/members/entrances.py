@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.knowledge import Known, Unknown

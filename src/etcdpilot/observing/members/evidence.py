@@ -11,11 +11,11 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
-from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.authorities import system_authorities
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry

@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.dialer import answer_to, client_hello, is_opaque
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.dialer import answer_to, client_hello, is_opaque
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown

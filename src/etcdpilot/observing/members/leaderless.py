@@ -8,9 +8,9 @@ import asyncio
 from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.dialer import DETOURS
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.dialer import DETOURS
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberList

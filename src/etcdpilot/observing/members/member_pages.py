@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import HttpApis
 from etcdpilot.model.reports.evidence import (

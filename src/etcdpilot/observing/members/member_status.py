@@ -8,10 +8,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
-from etcdpilot.etcd.dialer import opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.dialer import opening_seconds
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberList, MemberStatus

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.etcd.errors import Compacted, Denied
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastWrite

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
@@ -87,7 +87,7 @@ async def roles_in_snapshot(
 ) -> Mapping[int, bool]:
     """Tell by ID whether each voter is a hidden learner. Empty if no snapshot can be read."""
     # `status` must start quickly, and rarely needs the reader of databases.
-    from etcdpilot.hosts.failed_start_scripts import BLOCK
+    from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK
     from etcdpilot.libs.snapshot.bbolt import Corrupt
     from etcdpilot.libs.snapshot.tables import raft_members
     from etcdpilot.model.reports.starts import ListedFile

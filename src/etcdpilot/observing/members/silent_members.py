@@ -8,8 +8,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import DETOURS, MUTE, is_opaque
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.transport.dialer import DETOURS, MUTE, is_opaque
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown

@@ -3,7 +3,7 @@
 import time
 
 from etcdpilot.drivers.interface import Driver
-from etcdpilot.etcd import dialer
+from etcdpilot.etcd.transport import dialer
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.observation import HostObservation

@@ -25,7 +25,7 @@ from etcdpilot.state.records import LOGINS
 from etcdpilot.state.users import NO_PASSWORD, digest_of, password_of
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.auth import Auth
+    from etcdpilot.etcd.api.auth import Auth
     from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 

@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.measurements import KNOCK
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.hosts.setup.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes

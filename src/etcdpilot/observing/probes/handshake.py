@@ -10,11 +10,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from etcdpilot.etcd.auto_tls import is_for_every_address
-from etcdpilot.etcd.dialer import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.tls_context import readable
-from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.etcd.transport.auto_tls import is_for_every_address
+from etcdpilot.etcd.transport.dialer import certified_name, opening_seconds
+from etcdpilot.etcd.transport.tls_context import readable
+from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 
-from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.etcd.tls_context import client_context, quick_context
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.transport.tls_context import client_context, quick_context
 from etcdpilot.model.knowledge import Known, Unknown
 
 HANDSHAKE_SECONDS = 0.8

@@ -12,11 +12,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd import dialer
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts import measurements
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.connection.tunnels import CONNECTION_LOST
 from etcdpilot.hosts.member_routes import is_refusal
-from etcdpilot.hosts.tunnels import CONNECTION_LOST
+from etcdpilot.hosts.setup import measurements
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed

@@ -14,12 +14,12 @@ from dataclasses import replace
 from functools import partial
 from itertools import takewhile
 
-from etcdpilot.etcd import dialer
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import cancel_all
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.measurements import FIREWALL, KNOCK, measured
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.hosts.scripts.script_output import answers
+from etcdpilot.hosts.setup.measurements import FIREWALL, KNOCK, measured
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.errors import HostFailed

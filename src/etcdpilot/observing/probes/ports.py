@@ -10,10 +10,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once, listens_behind
-from etcdpilot.etcd.dialer import is_opaque
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, context_for, get
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.dialer import is_opaque
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import MemberEntry

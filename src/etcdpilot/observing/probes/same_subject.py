@@ -9,10 +9,10 @@ import ssl
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpSession, context_for
+from etcdpilot.etcd.transport import dialer
 
 SECONDS = 5.0
 SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT

@@ -5,9 +5,9 @@ import ssl
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.dialer import certified_name, only_accepts, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint, is_endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.dialer import certified_name, only_accepts, opening_seconds
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.knowledge import Known, Unknown

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from etcdpilot.etcd import dialer
+from etcdpilot.etcd.transport import dialer
 
 RECORD_BYTES = 65536
 # How long to wait for data after a TLS 1.3 handshake, before the first request. Go's listeners send

@@ -10,9 +10,9 @@ from typing import TypeVar
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.hosts.local_copy import copy_without_links, is_unchanged
-from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.hosts.wal_extent import has_entry, log_end
+from etcdpilot.hosts.data_directory.local_copy import copy_without_links, is_unchanged
+from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.hosts.data_directory.wal_extent import has_entry, log_end
 from etcdpilot.libs.wal.entries import WalEntries, entries_in
 from etcdpilot.libs.wal.v2_keys import v2_keys_in
 from etcdpilot.model.reports.raft_logs import RaftLog

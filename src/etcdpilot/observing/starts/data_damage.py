@@ -15,8 +15,8 @@ from itertools import pairwise
 
 from google_crc32c import value as crc32c
 
-from etcdpilot.hosts.data import INDEXED, indexes
-from etcdpilot.hosts.failed_start_scripts import BLOCK
+from etcdpilot.hosts.data_directory.data import INDEXED, indexes
+from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, NoMetaPage

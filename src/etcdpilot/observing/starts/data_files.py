@@ -11,8 +11,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
-from etcdpilot.hosts.data_files import LIST, listed_files
-from etcdpilot.hosts.failed_start_scripts import BLOCK, DOING, READ_BLOCKS, RunScript
+from etcdpilot.hosts.data_directory.data_files import LIST, listed_files
+from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, DOING, READ_BLOCKS, RunScript
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.table_values import Tables

@@ -10,11 +10,11 @@ from functools import partial
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts import failed_start_scripts
-from etcdpilot.hosts.failed_start_scripts import DOING, EXAMINE, RunScript
-from etcdpilot.hosts.file_stamps import are_same, with_stamps
-from etcdpilot.hosts.script_output import complete_answers
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.scripts import failed_start_scripts
+from etcdpilot.hosts.scripts.failed_start_scripts import DOING, EXAMINE, RunScript
+from etcdpilot.hosts.scripts.file_stamps import are_same, with_stamps
+from etcdpilot.hosts.scripts.script_output import complete_answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import (

@@ -8,10 +8,10 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from etcdpilot.hosts.data_download import KEPT
-from etcdpilot.hosts.data_files import download
-from etcdpilot.hosts.failed_start_scripts import BLOCK, RunScript
-from etcdpilot.hosts.kept_folders import SEARCH_KEPT, parse_survey
+from etcdpilot.hosts.data_directory.data_download import KEPT
+from etcdpilot.hosts.data_directory.data_files import download
+from etcdpilot.hosts.data_directory.kept_folders import SEARCH_KEPT, parse_survey
+from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.table_values import StoredMember

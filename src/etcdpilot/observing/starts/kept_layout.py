@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
-from etcdpilot.hosts.kept_folders import DiskEntry, DiskFolder, DiskSurvey
+from etcdpilot.hosts.data_directory.kept_folders import DiskEntry, DiskFolder, DiskSurvey
 from etcdpilot.model.reports.kept_copies import SET_ASIDE
 from etcdpilot.model.reports.starts import MemberLocation
 

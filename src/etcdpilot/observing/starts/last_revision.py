@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from google_crc32c import value as crc32c
 
-from etcdpilot.hosts.failed_start_scripts import BLOCK
+from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.replay.keys import Doubt, KeyRange, LiveKey, is_within
 from etcdpilot.libs.replay.machine import StateMachine, UnknownRequest

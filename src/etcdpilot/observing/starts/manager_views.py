@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from etcdpilot.hosts.script_output import Answers
+from etcdpilot.hosts.scripts.script_output import Answers
 from etcdpilot.libs.log_times import parse_time
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.redaction import redacted, redacted_command

@@ -11,7 +11,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
 
-from etcdpilot.hosts.script_output import Answers, answers
+from etcdpilot.hosts.scripts.script_output import Answers, answers
 from etcdpilot.model.edits import EditTarget
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.memory_kills import MemoryKills

@@ -1,7 +1,7 @@
 """Keeps what was read from the files of a member, for as long as their stamps stay the same.
 
 A diagnosis, a plan and its gate all ask about the same data. Each lists the files again, and only
-the first reads them. `hosts/file_stamps.py` says why a stamp is a proof.
+the first reads them. `hosts/scripts/file_stamps.py` says why a stamp is a proof.
 """
 
 import threading

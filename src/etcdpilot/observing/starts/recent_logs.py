@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.catalog.safe_lines import safe_line
-from etcdpilot.hosts.inventory import OWN_KILL
-from etcdpilot.hosts.uninstall import END_OF_LOG
+from etcdpilot.hosts.scripts.inventory import OWN_KILL
+from etcdpilot.hosts.scripts.uninstall import END_OF_LOG
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.model.reports.log_events import LogEvent

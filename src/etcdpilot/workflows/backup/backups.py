@@ -23,7 +23,7 @@ from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source, other_leaders, statuses_of
 from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.etcd.v2_api import v2_store_of
+from etcdpilot.etcd.v2.v2_api import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest

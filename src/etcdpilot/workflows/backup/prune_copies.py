@@ -18,9 +18,9 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, readable
 from etcdpilot.backups.save import files_of_backup
 from etcdpilot.backups.verification import snapshot_at
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.kept_deletion import GuardAnswer, delete_files, inspect_files
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.data_directory.kept_deletion import GuardAnswer, delete_files, inspect_files
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.knowledge import Unknown

@@ -12,7 +12,7 @@ from functools import partial
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.histories import sides_of
+from etcdpilot.diagnosing.database.histories import sides_of
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA

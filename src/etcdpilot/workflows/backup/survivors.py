@@ -28,9 +28,9 @@ from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import cancel_all
-from etcdpilot.hosts.local_copy import is_unchanged
-from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.hosts.wal_extent import log_end
+from etcdpilot.hosts.data_directory.local_copy import is_unchanged
+from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.hosts.data_directory.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from etcdpilot.etcd import discovery
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.v2 import discovery
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused

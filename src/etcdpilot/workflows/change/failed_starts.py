@@ -18,9 +18,9 @@ from etcdpilot.diagnosing.cluster_state import (
     is_restarting,
     standing,
 )
-from etcdpilot.diagnosing.start_faults import entries_of, has_run_less, member_for
+from etcdpilot.diagnosing.faults.start_faults import entries_of, has_run_less, member_for
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
@@ -31,7 +31,7 @@ from etcdpilot.model.state.operations import OperationKind
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
-    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -62,7 +62,7 @@ def has_met_restart(evidence: ClusterEvidence) -> bool:
 
     A restart during one of our own changes does not count.
     """
-    from etcdpilot.diagnosing.peers import may_be_reconnecting  # `status` has to be quick
+    from etcdpilot.diagnosing.members.peers import may_be_reconnecting  # `status` has to be quick
 
     if evidence.desired and evidence.desired.is_changing:
         return False
@@ -272,7 +272,7 @@ async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool
 
     Return Unknown with the reason if the host fails, or takes too long.
     """
-    from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
+    from etcdpilot.hosts.scripts.failed_start_scripts import GLANCE, arguments
 
     try:
         async with asyncio.timeout(scaled(GLANCE_SECONDS)):

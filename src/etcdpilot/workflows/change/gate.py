@@ -13,9 +13,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
-from etcdpilot.diagnosing.data import differences_in, different_data
-from etcdpilot.diagnosing.histories import split_finding, steps_to_give_up, ways_to_choose
-from etcdpilot.diagnosing.start_faults import failed_member, member_for
+from etcdpilot.diagnosing.database.data import differences_in, different_data
+from etcdpilot.diagnosing.database.histories import split_finding, steps_to_give_up, ways_to_choose
+from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.diagnosing.cluster_state import serving_apart, standing
-from etcdpilot.diagnosing.data import different_data, different_revisions
-from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.start_faults import failed_member, member_for
+from etcdpilot.diagnosing.database.data import different_data, different_revisions
+from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Unknown
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.context.cluster_context import ClusterContext

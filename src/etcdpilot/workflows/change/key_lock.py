@@ -15,11 +15,11 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, supp
 from pathlib import Path
 
 from etcdpilot.applying.host_lock import HeldLock, held_by_another
+from etcdpilot.etcd.api.keep_alive import KeptLease
+from etcdpilot.etcd.api.txn import Aspect, If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
-from etcdpilot.etcd.keep_alive import KeptLease
-from etcdpilot.etcd.txn import Aspect, If, Put
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.hosts.lock import STALE_SECONDS

@@ -10,7 +10,7 @@ from dataclasses import replace
 from enum import Enum
 from typing import NamedTuple
 
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed

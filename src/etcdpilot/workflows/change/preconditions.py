@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing import preconditions
+from etcdpilot.diagnosing.new_hosts import preconditions
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import NEEDED_HOST_UNREACHABLE
 from etcdpilot.model.findings import Finding

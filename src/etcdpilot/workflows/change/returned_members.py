@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.members.member_status import former_cluster_at

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.drivers.registry import driver_of
-from etcdpilot.hosts.disk_room import disk_use, disks_of
+from etcdpilot.hosts.data_directory.disk_room import disk_use, disks_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import TOO_LITTLE_DISK_SPACE
 from etcdpilot.model.errors import HostFailed
@@ -40,8 +40,8 @@ from etcdpilot.model.units import size
 from etcdpilot.observing.members.member_status import ask_only
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.failed_start_scripts import RunScript
-    from etcdpilot.hosts.member_data import MemberData
+    from etcdpilot.hosts.data_directory.member_data import MemberData
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.reports.kept_copies import KeptCopy
     from etcdpilot.model.reports.starts import MemberLocation
@@ -208,8 +208,8 @@ async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence
 
 def foreign_data(steps: Sequence[Step], context: ClusterContext) -> dict[str, MemberData]:
     """Return the data directory of each external member, as it is after the plan's corrections."""
-    from etcdpilot.hosts.foreign_member import ForeignMember
-    from etcdpilot.hosts.member_data import MemberData
+    from etcdpilot.hosts.data_directory.member_data import MemberData
+    from etcdpilot.hosts.foreign.foreign_member import ForeignMember
     from etcdpilot.workflows.change.failed_starts import locate_member
 
     places = {}

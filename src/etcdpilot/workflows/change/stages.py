@@ -82,7 +82,7 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
     forget_removed(context)
     status = await final_status(stage, last)
     if status is not None and any(row.state == "added" for row in status.members):
-        from etcdpilot.diagnosing.options import shared_options
+        from etcdpilot.diagnosing.members.options import shared_options
         from etcdpilot.observing.members.evidence import look_at_members
 
         evidence = await look_at_members(context.connection, effort=Effort.NONE)

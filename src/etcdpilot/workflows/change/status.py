@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.glance import at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError

@@ -95,7 +95,7 @@ async def best_endpoint(chosen: SelectedCluster) -> tuple[str, ...]:
 
 
 async def v2_store(chosen: SelectedCluster) -> V2Store | None:
-    from etcdpilot.etcd.v2_api import v2_store_of
+    from etcdpilot.etcd.v2.v2_api import v2_store_of
 
     async with chosen.open() as context:
         return await v2_store_of(context.connection)
@@ -170,8 +170,8 @@ def first_client_url(member: MemberSpec) -> tuple[str, ...]:
 
 
 def forwarded_port(url: str) -> int | None:
-    from etcdpilot.etcd.dialer import near
     from etcdpilot.etcd.endpoints import Endpoint
+    from etcdpilot.etcd.transport.dialer import near
 
     there = Endpoint.parse(url)
     return here.port if (here := near(there)) != there else None

@@ -30,7 +30,7 @@ from etcdpilot.workflows.context.state_places import state_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
-    from etcdpilot.hosts.member_data import MemberData
+    from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.clearance import Clearance

@@ -10,9 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.registry import driver_of
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import MemberLocation

@@ -7,7 +7,7 @@ from dataclasses import replace
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import TlsProblem, Unavailable
-from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs import pem
 
 TRIAL_SECONDS = 1.5

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
 from etcdpilot.backups.verification import manifest_beside, snapshot_at
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
-from etcdpilot.etcd.auto_tls import uses_auto_tls
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.transport.auto_tls import uses_auto_tls
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden

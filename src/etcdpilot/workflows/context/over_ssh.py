@@ -11,13 +11,13 @@ from importlib import import_module
 
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
-from etcdpilot.etcd.dialer import by_way_of
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import IF_SLOW, scaled
+from etcdpilot.etcd.transport.dialer import by_way_of
+from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.hosts.login import SSH_PORT, SshLogin, has_answered
-from etcdpilot.hosts.measurements import OWN_ADDRESSES
-from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
+from etcdpilot.hosts.connection.login import SSH_PORT, SshLogin, has_answered
+from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
+from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, SpecError

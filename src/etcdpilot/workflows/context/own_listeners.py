@@ -9,9 +9,9 @@ import asyncio
 from dataclasses import replace
 
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts.measurements import OWN_ADDRESSES
-from etcdpilot.hosts.remote_machine import RemoteMachine
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.foreign.remote_machine import RemoteMachine
+from etcdpilot.hosts.scripts.script_output import answers
+from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import SpecError

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.workflows.context.copy_sites import ON_VOLUME, CopySite, installed_sites, place_of
 
 if TYPE_CHECKING:

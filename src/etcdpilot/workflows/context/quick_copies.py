@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
-from etcdpilot.hosts.data_files import download
+from etcdpilot.hosts.data_directory.data_files import download
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.errors import HostFailed

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from functools import cache
 
-from etcdpilot.etcd.dialer import NOWHERE, no_connection
-from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
+from etcdpilot.etcd.transport.dialer import NOWHERE, no_connection
+from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.host_addresses import HostAddresses

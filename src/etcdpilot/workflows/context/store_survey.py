@@ -12,7 +12,7 @@ from etcdpilot.backups.keyring import Keyring, key_text
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.protection import SegmentKeys
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.spec.backups import BackupSpec, StoreSpec

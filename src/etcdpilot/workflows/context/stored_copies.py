@@ -16,8 +16,8 @@ from etcdpilot.backups.stream.moments import NotRecorded, locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import backups, manifest_beside, snapshot_at, snapshot_named
 from etcdpilot.drivers.registry import driver_of
-from etcdpilot.hosts.data_files import SNAPSHOTS, download, listed_files
-from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.data_directory.data_files import SNAPSHOTS, download, listed_files
+from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster

@@ -11,9 +11,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.machines import host_findings
+from etcdpilot.diagnosing.new_hosts.machines import host_findings
 from etcdpilot.files.environment import child_environment
-from etcdpilot.hosts import measurements
+from etcdpilot.hosts.setup import measurements
 from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostConditions, HostReport, Link
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.observing.names import host_of

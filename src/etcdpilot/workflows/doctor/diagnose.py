@@ -13,13 +13,13 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.data import active_alarms, different_data, different_revisions
-from etcdpilot.diagnosing.gaps import gaps
-from etcdpilot.diagnosing.hosts import short_of_space
+from etcdpilot.diagnosing.database.data import active_alarms, different_data, different_revisions
+from etcdpilot.diagnosing.members.hosts import short_of_space
+from etcdpilot.diagnosing.members.speed import election_witness
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.speed import election_witness
+from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import FORMER_HOST_RETURNED
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus

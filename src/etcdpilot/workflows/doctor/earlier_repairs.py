@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.option_edits import installed_as
+from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed

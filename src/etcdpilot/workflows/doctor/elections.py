@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.evidence import ClusterEvidence, Elections
 from etcdpilot.workflows.context.cluster_context import ClusterContext

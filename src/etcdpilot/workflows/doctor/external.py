@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.diagnosing.cluster_state import metrics_of, standing, statuses_of
-from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
@@ -240,7 +240,7 @@ async def with_blocked_peer_ports(
     evidence: ClusterEvidence, installed: Sequence[InstalledMember]
 ) -> ClusterEvidence:
     """Let the hosts try each other's peer ports, and add findings for those that are blocked."""
-    from etcdpilot.diagnosing.client_access import blocked_peer_ports
+    from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
     from etcdpilot.workflows.doctor.firewalls import try_peer_ports
 
     blocked = blocked_peer_ports(await try_peer_ports(installed))

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
@@ -190,7 +190,7 @@ def with_blocked_ports(health: Health, ports: Sequence[PortAccess]) -> Health:
 
     Its other checks may have passed only because they went through SSH.
     """
-    from etcdpilot.diagnosing.client_access import blocked_client_ports
+    from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
     from etcdpilot.model.reports.health import Proof
 
     proofs = (

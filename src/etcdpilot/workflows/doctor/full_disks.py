@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.hosts import short_of_space
-from etcdpilot.hosts.disk_room import disk_use
+from etcdpilot.diagnosing.members.hosts import short_of_space
+from etcdpilot.hosts.data_directory.disk_room import disk_use
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.workflows.change.failed_starts import locate_member

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.catalog.lookup import recognise
-from etcdpilot.diagnosing.log_events import is_notable
+from etcdpilot.diagnosing.members.log_events import is_notable
 from etcdpilot.drivers.log_readers import LogReader
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values

@@ -13,10 +13,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import unquote
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
-from etcdpilot.diagnosing.past_data import abandoned_copies, is_restored_since, present_revision
-from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts.data_start import ACCEPT_START, DATA_START
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.diagnosing.database.past_data import (
+    abandoned_copies,
+    is_restored_since,
+    present_revision,
+)
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.data_directory.data_start import ACCEPT_START, DATA_START
+from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.knowledge import Known
@@ -32,7 +36,7 @@ from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
-    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.starts import MemberLocation

@@ -57,7 +57,7 @@ def password_refusal(evidence: ClusterEvidence) -> EtcdpilotError:
     It says so if no member answers, authentication is off, or the members run in pods. Otherwise it
     has the manual steps for one running member, preferably one whose host was read.
     """
-    from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
+    from etcdpilot.diagnosing.members.by_hand import OneStart, new_root_password
 
     running = [each for each in evidence.members if each.answers or each.denied]
     if not running:

@@ -110,7 +110,7 @@ def with_running_change(status: Status, state: StateFolder, since: datetime) -> 
     change = running_change(state, since)
     if change is None:
         return status
-    from etcdpilot.diagnosing.running_change import during
+    from etcdpilot.diagnosing.members.running_change import during
 
     return replace(status, change=change, findings=during(change, status.findings, status.failed))
 
@@ -161,7 +161,7 @@ async def has_lost_writes(status: Status, config: ClientConfig, state: StateFold
         noted = state.read(OLDER_DATA)
         if noted and config.installed:  # `doctor` also searches other volumes
             return True
-    from etcdpilot.diagnosing.past_data import with_lost_writes
+    from etcdpilot.diagnosing.database.past_data import with_lost_writes
     from etcdpilot.workflows.doctor.past_data import past_of_external
 
     members, entries = status.inquiry.members, status.observed.members

@@ -8,9 +8,9 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
 from dataclasses import dataclass, field, replace
 
+from etcdpilot.etcd.api.txn import Aspect, Delete, Get, If, Put, Txn
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
-from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, Txn
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2Directory
+from etcdpilot.etcd.api.txn import Aspect, Get, If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, EtcdError, NotFound, Rejected, UnknownOutcome
-from etcdpilot.etcd.txn import Aspect, Get, If, Put
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import Refused

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.forecast import Forecast, Sizes, forecast_from
+from etcdpilot.diagnosing.database.forecast import Forecast, Sizes, forecast_from
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import Histogram, MemberMetrics

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Denied
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed

@@ -19,7 +19,7 @@ from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.login import SshLogin
+from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass

@@ -8,8 +8,8 @@ from datetime import timedelta
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.adopted_units import SortedSettings, sort_settings
+from etcdpilot.hosts.scripts.write import REPLACED_UNIT_FILES
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.hosts.write import REPLACED_UNIT_FILES
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import SpecError

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings

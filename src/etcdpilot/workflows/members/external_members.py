@@ -126,7 +126,7 @@ def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
 
 async def joinable(plan: Plan, context: ClusterContext) -> Plan:
     """Refused if the member list has an outdated peer URL: the new member would look there."""
-    from etcdpilot.diagnosing.peer_urls import outdated_peer_urls
+    from etcdpilot.diagnosing.members.peer_urls import outdated_peer_urls
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.observing.members.evidence import look_at_members
 
@@ -183,7 +183,7 @@ async def move(context: ClusterContext, name: str, host: str) -> Plan:
 
 async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) -> bool:
     """Whether these URLs only correct an outdated entry of the member list."""
-    from etcdpilot.diagnosing.peer_urls import real_peer_url
+    from etcdpilot.diagnosing.members.peer_urls import real_peer_url
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.observing.members.evidence import look_at_members
 

@@ -8,7 +8,7 @@ from functools import partial
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.edits import MemberEdit, Rejoin
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry

@@ -112,7 +112,7 @@ async def turn_off(file: CurrentFile) -> str:
 
 async def forget_entries(context: ClusterContext) -> Plan:
     from etcdpilot.applying.v2_data import v2_data_of
-    from etcdpilot.hosts.v2_store import is_in_wal
+    from etcdpilot.hosts.data_directory.v2_store import is_in_wal
 
     inputs = await look(context, record_identity(context))
     names = []

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.matched_members import MatchedMember
+from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex

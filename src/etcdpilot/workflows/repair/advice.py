@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, SpecError
 from etcdpilot.model.next_step import (
@@ -52,7 +52,7 @@ async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diag
         return diagnosis
     if waiting := during_change(diagnosis):
         return waiting
-    from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
+    from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
     from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 
     try:
@@ -70,7 +70,7 @@ def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
     That change holds the lock, so no repair is offered. Return None if there is no such change.
     """
     from etcdpilot.diagnosing.cluster_state import members_of, standing
-    from etcdpilot.diagnosing.running_change import WAIT, during, other_faults
+    from etcdpilot.diagnosing.members.running_change import WAIT, during, other_faults
 
     change, evidence = diagnosis.change, diagnosis.evidence
     members = members_of(evidence) or evidence.members
@@ -96,7 +96,7 @@ async def advised_step(
     """
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
-    from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform
+    from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform
     from etcdpilot.workflows.repair.symptoms import task_for
 
     if not diagnosis.is_bad:

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from etcdpilot.applying.nodes import wait_for_api_servers
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.foreign_member import ForeignMember
-from etcdpilot.hosts.static_pods import CAN_STOP, START_CONTROL_PLANE, STOP_CONTROL_PLANE
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
+from etcdpilot.hosts.foreign.static_pods import CAN_STOP, START_CONTROL_PLANE, STOP_CONTROL_PLANE
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.clock import SystemClock

@@ -226,7 +226,7 @@ class RepairLoop:
             continue_killed_repair(cluster, run)
         if not isinstance(cluster, ForeignCluster):
             return await find_own_step(cluster, run, self.effort)
-        from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
+        from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 
         cluster = replace(cluster, ca_key=run.adoption.ca_key)
         diagnosis = await diagnose_foreign(cluster, run, self.effort)
@@ -470,7 +470,7 @@ def adopted_file(cluster: SelectedCluster | ForeignCluster, diagnosis: Diagnosis
     if not diagnosis.evidence.installed:
         return None
     from etcdpilot.workflows.repair.adoption import earlier_adoption
-    from etcdpilot.workflows.repair.foreign_members import is_ours
+    from etcdpilot.workflows.repair.foreign.foreign_members import is_ours
 
     are_ours = isinstance(cluster, ForeignCluster) and is_ours(cluster.config)
     return earlier_adoption(diagnosis.evidence, are_ours=are_ours)

@@ -8,9 +8,9 @@ from itertools import permutations
 from pathlib import Path
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
-from etcdpilot.diagnosing.histories import answering_copies, sides_of
-from etcdpilot.diagnosing.lost_data import data_faults
-from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.database.histories import answering_copies, sides_of
+from etcdpilot.diagnosing.faults.lost_data import data_faults
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
@@ -29,11 +29,11 @@ from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
 from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.context.stored_copies import stored_copies
-from etcdpilot.workflows.repair.backups import LATEST
-from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import is_about_loss, repairs_in
-from etcdpilot.workflows.repair.own_members import OwnMembers
+from etcdpilot.workflows.repair.own.backups import LATEST
+from etcdpilot.workflows.repair.own.own_members import OwnMembers
 
 SurveyedPlatform = OwnMembers | ForeignMembers  # those that lead to the members' data
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from etcdpilot.diagnosing.matched_members import MatchedMember
+from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from etcdpilot.diagnosing.past_data import ACCEPT
+from etcdpilot.diagnosing.database.past_data import ACCEPT
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import BEHIND_BACKUP
 from etcdpilot.model.errors import LeftUnhealthy

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
-from etcdpilot.diagnosing.data import comparing_sides, differences_in
-from etcdpilot.diagnosing.histories import sides_of, title_for_keeping, way_to_keep
+from etcdpilot.diagnosing.database.data import comparing_sides, differences_in
+from etcdpilot.diagnosing.database.histories import sides_of, title_for_keeping, way_to_keep
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, SPLIT_BRAIN
 from etcdpilot.model.consent import Consent

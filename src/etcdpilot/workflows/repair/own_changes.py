@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
 from etcdpilot.applying.versions import source_refusals
-from etcdpilot.diagnosing.data import differences_in
+from etcdpilot.diagnosing.database.data import differences_in
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError

@@ -14,7 +14,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform, without_ca_key
+from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform, without_ca_key
 from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
 
 

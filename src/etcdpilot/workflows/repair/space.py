@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.data import active_alarms, quota_of
+from etcdpilot.diagnosing.database.data import active_alarms, quota_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus

@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 
 from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
-from etcdpilot.diagnosing.data import active_alarms
-from etcdpilot.diagnosing.histories import sides_of
-from etcdpilot.diagnosing.matched_members import MatchedMember
-from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
+from etcdpilot.diagnosing.database.data import active_alarms
+from etcdpilot.diagnosing.database.histories import sides_of
+from etcdpilot.diagnosing.faults.matched_members import MatchedMember
+from etcdpilot.diagnosing.faults.start_faults import FailedMember, failed_members, is_full
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import (
     CORRUPT_ALARM,

@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.state.directory import LockedState, StateFolder, state_home

@@ -20,7 +20,7 @@ def current_problems(
     A check that only this look has skipped opens no problem: the timer decides whether that lasts.
     A cluster that a file has `described` can also have problems with its timer.
     """
-    from etcdpilot.diagnosing.upkeep_result import doctor_result  # `doctor` has to be quick
+    from etcdpilot.diagnosing.summary.upkeep_result import doctor_result  # `doctor` has to be quick
     from etcdpilot.workflows.upkeep.overview import with_timer_problems
 
     record = UpkeepRecord()

@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from etcdpilot import __version__
-from etcdpilot.etcd.outbound import open_url
+from etcdpilot.etcd.transport.outbound import open_url
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError

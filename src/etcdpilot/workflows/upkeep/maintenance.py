@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from etcdpilot.diagnosing.upkeep_result import doctor_result
+from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.files.growing_logs import trim_log
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.upkeep_result import doctor_result
+from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, SpecError
 from etcdpilot.model.findings import Severity

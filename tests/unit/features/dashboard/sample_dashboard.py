@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.features.dashboard.access import Logins
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.layout import MENU

@@ -18,7 +18,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.console.status import quorum_text
+from etcdpilot.console.findings.status import quorum_text
 from etcdpilot.features.dashboard import command
 from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins
 from etcdpilot.features.dashboard.actions import (

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict

@@ -12,7 +12,7 @@ from typing import Any, cast
 
 import pytest
 
-from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.features.dashboard import proposals
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.clusters import WatchedCluster

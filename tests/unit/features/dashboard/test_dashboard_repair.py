@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.console.copy_table import CopyRow, CopyTable
+from etcdpilot.console.recovery.copy_table import CopyRow, CopyTable
 from etcdpilot.features.dashboard import repairs
 from etcdpilot.features.dashboard.changes import Happening, of_certificates
 from etcdpilot.features.dashboard.happenings import DEEDS, happenings

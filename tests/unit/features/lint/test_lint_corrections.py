@@ -250,6 +250,8 @@ def test_a_file_that_was_saved_again_meanwhile_is_not_overwritten(tmp_path, monk
     name, before, _ = CASES["a configuration file"]
     path = tmp_path / name
     path.write_text(before)
-    monkeypatch.setattr("etcdpilot.console.dialog.confirm", lambda _: path.write_text("newer"))
+    monkeypatch.setattr(
+        "etcdpilot.console.changing.dialog.confirm", lambda _: path.write_text("newer")
+    )
     assert isinstance(run("--fix", str(path)).exception, SpecError)
     assert path.read_text() == "newer"

@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock, Mock
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.hosts import lock
-from etcdpilot.hosts.disk_room import MEASURE
-from etcdpilot.hosts.foreign_member import ForeignMember
-from etcdpilot.hosts.member_data import SEAL, MemberData
-from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.data_directory.disk_room import MEASURE
+from etcdpilot.hosts.data_directory.member_data import SEAL, MemberData
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.next_step import Means, Repair
@@ -21,15 +21,15 @@ from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.containers import ContainerMembers
-from etcdpilot.workflows.repair.embedded import EmbeddedMembers
-from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
+from etcdpilot.workflows.repair.foreign.containers import ContainerMembers
+from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.pods import ChartRepair
+from etcdpilot.workflows.repair.foreign.services import ServiceMembers
+from etcdpilot.workflows.repair.foreign.stopped_data import StoppedByUser, repair_stopped
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.pods import ChartRepair
 from etcdpilot.workflows.repair.rebuild import left_out_watch
-from etcdpilot.workflows.repair.services import ServiceMembers
-from etcdpilot.workflows.repair.stopped_data import StoppedByUser, repair_stopped
 from tests.unit.start_evidence import all_down
 from tests.unit.workflows.repair.broken_clusters import cluster_of, diagnosed, fault
 from tests.unit.workflows.repair.runs import unattended

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.next_step import Repair
@@ -17,12 +17,14 @@ from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
 from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair import foreign_members, own_members, rejoin, volume_change
+from etcdpilot.workflows.repair import volume_change
 from etcdpilot.workflows.repair.dialog import RepairDialog
-from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign import foreign_members, rejoin
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own_members import OwnMembers
-from etcdpilot.workflows.repair.rejoin import VolumeRejoin
+from etcdpilot.workflows.repair.own import own_members
+from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import DAY, NOTHING_TO_DO, NOW
 from tests.unit.planning.checks.inputs import A, inputs, status

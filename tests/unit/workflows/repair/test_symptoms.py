@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from etcdpilot.diagnosing.matched_members import MatchedMember
-from etcdpilot.diagnosing.start_faults import FailedMember
+from etcdpilot.diagnosing.faults.matched_members import MatchedMember
+from etcdpilot.diagnosing.faults.start_faults import FailedMember
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known

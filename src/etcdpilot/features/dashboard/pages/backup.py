@@ -10,7 +10,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import printable
-from etcdpilot.etcd.txn import Get
+from etcdpilot.etcd.api.txn import Get
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -234,7 +234,7 @@ def arranged(
 
 def contents_of(snapshot: BackupInput) -> tuple[dict[bytes, tuple[int, int]], list[PrefixSize]]:
     """The revision and a hash of the value of each key, and the largest prefixes."""
-    from etcdpilot.console.backup_stores import opened_snapshot
+    from etcdpilot.console.recovery.backup_stores import opened_snapshot
     from etcdpilot.libs.snapshot.mvcc import live_keys
 
     kept, sizes, tree = {}, {}, PrefixTree()

@@ -8,8 +8,8 @@ from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.stream.periods import periods_of
-from etcdpilot.console.backups import backups_document, troubles_of
-from etcdpilot.console.moments import periods_document
+from etcdpilot.console.recovery.moments import periods_document
+from etcdpilot.console.results.backups import backups_document, troubles_of
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address

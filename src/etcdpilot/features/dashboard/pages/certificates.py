@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.certificates import report_document
+from etcdpilot.console.results.certificates import report_document
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.findings import KINDS, finding_cards
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from etcdpilot.console.results.values import read
 from etcdpilot.console.text import printable
-from etcdpilot.console.values import read
-from etcdpilot.etcd.txn import Aspect, Delete, If, Put
+from etcdpilot.etcd.api.txn import Aspect, Delete, If, Put
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_values import (
     difference_view,

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.diagnosis_json import diagnosis_document
 from etcdpilot.console.documents import status_document
-from etcdpilot.console.maintenance import problem_document
-from etcdpilot.diagnosing.running_change import other_faults
+from etcdpilot.console.findings.diagnosis_json import diagnosis_document
+from etcdpilot.console.results.maintenance import problem_document
+from etcdpilot.diagnosing.members.running_change import other_faults
 from etcdpilot.features.dashboard import health
 from etcdpilot.features.dashboard.answers import answers_view
 from etcdpilot.features.dashboard.causes import causes_view

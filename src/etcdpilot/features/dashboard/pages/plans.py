@@ -7,8 +7,8 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from etcdpilot.console.certificates import question_about_clients
-from etcdpilot.console.way_back import way_back_document
+from etcdpilot.console.changing.way_back import way_back_document
+from etcdpilot.console.results.certificates import question_about_clients
 from etcdpilot.features.dashboard.actions import DashboardAction, continuation
 from etcdpilot.features.dashboard.happenings import run_state
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
-from etcdpilot.console.way_back import way_back_document
+from etcdpilot.console.changing.way_back import way_back_document
 from etcdpilot.features.dashboard.causes import data_causes_view
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address

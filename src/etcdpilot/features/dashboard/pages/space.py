@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.space import PREFIX_COLUMNS, percent, prefix_document, prefix_rows
+from etcdpilot.console.results.space import PREFIX_COLUMNS, percent, prefix_document, prefix_rows
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.health import fullness, quota_forecast, quota_of

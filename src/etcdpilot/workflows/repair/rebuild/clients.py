@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.options import EMPTY_RESTART, founding_again
+from etcdpilot.diagnosing.members.options import EMPTY_RESTART, founding_again
 from etcdpilot.files.atomic_writes import write_private
-from etcdpilot.hosts.member_data import new_stamp
+from etcdpilot.hosts.data_directory.member_data import new_stamp
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.sentences import listed

@@ -3,7 +3,7 @@
 import posixpath
 from dataclasses import replace
 
-from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known

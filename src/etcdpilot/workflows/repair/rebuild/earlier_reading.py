@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.hosts.data_mirror import DataMirror
-from etcdpilot.hosts.file_stamps import are_same
+from etcdpilot.hosts.data_directory.data_mirror import DataMirror
+from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import ListedFile, StartEvidence

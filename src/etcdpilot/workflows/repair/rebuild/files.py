@@ -7,8 +7,8 @@ from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.file_stamps import are_same
-from etcdpilot.hosts.member_data import CLEAR, MemberData, SwapState, new_stamp
+from etcdpilot.hosts.data_directory.member_data import CLEAR, MemberData, SwapState, new_stamp
+from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember

@@ -11,7 +11,7 @@ counts only if it accepted no connection when the rebuild began.
 import asyncio
 from collections.abc import Collection, Iterable
 
-from etcdpilot.etcd import dialer
+from etcdpilot.etcd.transport import dialer
 from etcdpilot.hosts.concurrency import cancel_all, gather_all
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.addresses import MemberUrl, is_own_machine

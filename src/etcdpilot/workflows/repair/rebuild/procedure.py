@@ -14,8 +14,8 @@ from datetime import UTC, datetime
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.foreign_member import ForeignMember
-from etcdpilot.hosts.member_data import BLOCK_STARTS, SWAP, new_stamp
+from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, SWAP, new_stamp
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, StalePlanError
 from etcdpilot.model.next_step import Repair

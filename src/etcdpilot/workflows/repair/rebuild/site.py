@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Literal, Protocol
 
-from etcdpilot.diagnosing.histories import answering_copies
+from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Command
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.reports.copies import DataCopy

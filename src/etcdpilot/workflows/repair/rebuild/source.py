@@ -10,7 +10,7 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.save import save_to_store
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.hosts.data_mirror import DataMirror
+from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent

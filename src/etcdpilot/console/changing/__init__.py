@@ -1,0 +1,1 @@
+"""Shows a change from its plan and its question to its end."""

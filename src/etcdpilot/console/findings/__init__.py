@@ -1,0 +1,1 @@
+"""Shows what `status`, `doctor` and `explain` have found."""

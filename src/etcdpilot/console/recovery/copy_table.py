@@ -1,0 +1,164 @@
+"""Compares the copies from which a cluster can be rebuilt. Terminal and dashboard render it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.console.recovery.salvage import UNCHECKED
+from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossCause, LossReport
+from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
+from etcdpilot.model.units import plural
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+
+USED = "used"
+
+
+@dataclass(frozen=True)
+class CopyRow:
+    """Describes the data of a member, a backup or a kept copy. None and "" mean not known."""
+
+    name: str
+    state: str  # runs, no answer, stored or kept
+    data: str  # sound, damaged or not read
+    revision: int | None
+    verdict: str = ""  # how it compares with the copy that is used
+    raft_index: int | None = None  # only members have this and the counts of keys
+    certain_keys: int | None = None  # of a member: None if all are certain
+    doubtful_keys: int | None = None
+    age: str = ""
+    is_summary: bool = False  # of several backups, with their highest revision
+
+    @property
+    def is_member(self) -> bool:
+        return self.raft_index is not None
+
+
+@dataclass(frozen=True)
+class CopyTable:
+    """Holds why a rebuild is needed, what each copy would give, and which writes may be lost."""
+
+    causes: tuple[LossCause, ...]
+    rows: tuple[CopyRow, ...]
+    warnings: tuple[str, ...] = ()
+    conclusion: str = ""  # about the writes that the used copy lacks
+    has_uncounted_loss: bool = False  # too few WALs are left to show all acknowledged writes
+
+
+def copy_table(collector: SurvivorCollector, used: Survivor | None) -> CopyTable:
+    """Compare all copies with the one that the recovery uses, if that is chosen."""
+    loss = collector.loss
+    assert loss is not None
+    members = sorted(collector.usable, key=lambda member: member.name)
+    rows = [member_row(member, collector, used) for member in members]
+    rows += backup_rows(collector, used)
+    rows += kept_rows(loss, listed={row.name for row in rows})
+    ages = {copy.name: loss.age_of(copy) for copy in loss.copies if copy.time and not copy.runs}
+    return CopyTable(
+        loss.causes,
+        tuple(replace(row, age=ages.get(row.name, "")) for row in rows),
+        tuple(warnings_about(members, collector, used)),
+        conclusion_about(used, collector) if used else "",
+        used is not None and lacks_majority(collector),
+    )
+
+
+def member_row(member: Survivor, collector: SurvivorCollector, used: Survivor | None) -> CopyRow:
+    is_given_up = member in collector.given_up.values()
+    return CopyRow(
+        member.name,
+        "runs" if member.running else "no answer",
+        "damaged" if member.name in collector.damaged else "sound",
+        member.source.revision,
+        "set aside" if is_given_up else compared(member, used),
+        member.index,
+        member.certain,
+        member.doubtful,
+    )
+
+
+def compared(member: Survivor, used: Survivor | None) -> str:
+    """Say how the data of a member differs from the copy that is used."""
+    if used is None or member is used:
+        return USED if used else ""
+    both_have_logs = used.copy.kind.has_log and member.copy.kind.has_log
+    if both_have_logs and not member.copy.may_share_lineage(used.copy):
+        return "of another cluster"
+    if not member.is_exact:
+        return "has gaps"
+    behind = used.source.revision - member.source.revision
+    if behind >= 0:
+        return f"{plural(behind, 'revision')} behind"
+    if loses_least((member, used)) is used:
+        return "its newest writes were never acknowledged"
+    return f"{plural(-behind, 'revision')} ahead"  # the user has chosen with --member
+
+
+def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[CopyRow]:
+    """List the stored copies, the best first. Those at the end of a long list share a row."""
+    stored, read = collector.stored, {backup.name for backup in collector.backups}
+    own = stored.ranked(used.copy.cluster_id if used else collector.old.id)
+    copies = [*own, *(copy for copy in stored.ranked() if copy not in own)]
+    shown = [copy for at, copy in enumerate(copies) if at < SHOWN_BACKUPS or copy.name in read]
+    rows = []
+    for copy in shown:
+        if copy not in own:
+            verdict = "of another cluster ID"
+        elif used is None or copy.name == used.name:
+            verdict = USED if used else ""
+        else:
+            behind = used.source.revision - (copy.revision or 0)
+            verdict = f"{plural(abs(behind), 'revision')} {'behind' if behind >= 0 else 'ahead'}"
+        data = "sound" if copy.name in read else "not read"
+        rows.append(CopyRow(copy.name, "stored", data, copy.revision, verdict))
+    if rest := [copy.revision or 0 for copy in copies if copy not in shown]:
+        rows.append(CopyRow(f"{len(rest)} more", "stored", "not read", max(rest), is_summary=True))
+    return rows
+
+
+def kept_rows(loss: LossReport, listed: set[str]) -> list[CopyRow]:
+    """List the copies that earlier commands have set aside, unless they are listed already."""
+    return [
+        CopyRow(copy.name, "kept", "not read", copy.revision or None, copy.note)
+        for copy in loss.shown_copies
+        if copy.origin is CopyOrigin.KEPT and copy.name not in listed
+    ]
+
+
+def warnings_about(
+    members: list[Survivor], collector: SurvivorCollector, used: Survivor | None
+) -> list[str]:
+    """Say which copies were mended, could not be read, or are given up."""
+    notes = [f"{each.name}: its log was applied to {each.base}." for each in members if each.base]
+    notes += collector.failures
+    notes += [f"Not examined: {name}. {why}" for name, why in collector.stored.unexamined.items()]
+    for path, member in collector.given_up.items():
+        notes.append(f"{member.name}: its keys are not merged. They will be saved in {path}")
+    if used is not None and used.note:
+        notes.append(f"{used.name}: {used.note}")
+    if used is not None and used.name in collector.damaged and not used.are_values_checked:
+        notes.append(UNCHECKED)
+    return notes
+
+
+def lacks_majority(collector: SurvivorCollector) -> bool:
+    """Tell whether the cluster has run, and the readable WALs are no majority of its voters'."""
+    logs = collector.written_logs() | collector.logs_left_out
+    return bool(collector.old.id) and not has_majority(logs, collector.old.voters)
+
+
+def conclusion_about(used: Survivor, collector: SurvivorCollector) -> str:
+    """Say that a copy has all writes, or that its loss cannot be counted. Otherwise return ""."""
+    logs, voters = collector.written_logs() | collector.logs_left_out, collector.old.voters
+    if has_majority(logs, voters):
+        if any(losses(used, logs, voters)):
+            return ""
+        return f"The data of {used.name} has every write that is in the WALs of the members."
+    if not collector.old.id:
+        return ""
+    return (
+        f"Writes that were acknowledged after raft index {used.index} but did not reach "
+        f"{used.name} are lost. It is not possible to find out how many."
+    )

@@ -1,0 +1,164 @@
+"""Finds the kept copies of the cluster that a command has selected, and shows them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.console.documents import fields_of
+from etcdpilot.console.selecting.endpoints import ExternalCluster, opened
+from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.text import clean, columns
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, split_name
+from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.units import size, time_text
+from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
+from etcdpilot.state.directory import StateFolder, state_home
+from etcdpilot.workflows.context.cluster_context import open_cluster
+from etcdpilot.workflows.context.copy_sites import (
+    LOGIN_SECONDS,
+    CopySite,
+    installed_sites,
+    sites_of,
+)
+from etcdpilot.workflows.context.kept_copies import copies_at, copies_in_state, fetched_copy
+from etcdpilot.workflows.context.pod_sites import foreign_sites
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.state_places import state_of
+
+NOT_BUILT = "The state does not know this cluster. To search anyway, pass --kept-copies."
+NO_HOSTS = "Only its endpoints are known. Select it with --host or --pods."
+
+
+@asynccontextmanager
+async def selected_sites(
+    call: Invocation,
+    data_dir: str | None = None,
+    wal_dir: str | None = None,
+    tools_image: str = "",
+    *,
+    login_seconds: float | None = None,
+) -> AsyncIterator[tuple[list[CopySite], StateFolder | None]]:
+    """Yield the sites, and the state if there is a cluster file. No member needs to run."""
+    if data_dir:
+        if call.external.is_named:
+            what = "--data-dir is on this machine, so options that reach a cluster do not apply."
+            raise SpecError(what)
+        yield [directory_site(data_dir, wal_dir)], None
+    elif not isinstance(cluster := call.choose_cluster(), ExternalCluster):
+        async with open_cluster(cluster.wanted, cluster.state) as context:
+            context.hosts.login_seconds = login_seconds
+            yield await sites_of(context), context.state
+    else:
+        sites = foreign_sites(replace(cluster, user=None).config(), cluster.in_pods, tools_image)
+        yield sites, StateFolder(cluster.state) if cluster.state else None
+
+
+def directory_site(path: str, wal_dir: str | None) -> CopySite:
+    data = re.sub(r"/member(/snap|/wal)?$", "", path)
+    installed = (*find_own_containers(), *find_own_etcds())
+    known = installed_sites(x for x in installed if os.path.realpath(x.data) == data)
+    place = known[0].place if known else MemberLocation(Path(data).name, {}, data, LogSource())
+    if wal_dir:
+        place = replace(place, options={**place.options, "wal-dir": wal_dir})
+    return CopySite.at(LocalMachine().run, place, (each.data for each in installed))
+
+
+def without_hosts(cluster: SelectedCluster) -> KeptCopies | None:
+    """Return the whole list if there is no host to ask, as after the loss of the site."""
+    wanted, unexamined = cluster.wanted, {}
+    if wanted.has_hosts:
+        with suppress(EtcdpilotError):
+            is_known = wanted.adopted or state_of(wanted, cluster.state).identity()
+            if is_known or wanted.abilities.lives_in_its_folder:
+                return None
+        unexamined = {"the hosts": NOT_BUILT}
+    return KeptCopies().plus(copies_in_state(cluster.state), unexamined)
+
+
+async def selected_copies(
+    call: Invocation, data_dir: str | None = None, wal_dir: str | None = None, tools_image: str = ""
+) -> KeptCopies:
+    """List the copies. What cannot be reached is named in the result."""
+    cluster = None if data_dir else call.choose_cluster()
+    seconds = scaled(LOGIN_SECONDS)
+    opening = selected_sites(call, data_dir, wal_dir, tools_image, login_seconds=seconds)
+    try:
+        async with opening as (sites, state):
+            kept = await copies_at(sites, state)
+    except EtcdpilotError as error:
+        if cluster is None or isinstance(cluster, ExternalCluster):
+            raise
+        unexamined = dict.fromkeys(sorted(cluster.wanted.names), error.summary)
+        return KeptCopies().plus(copies_in_state(cluster.state), unexamined)
+    if not isinstance(cluster, ExternalCluster) or cluster.state:
+        return kept
+    # Without a cluster file, there is a state directory for each ID that the cluster has had.
+    ids = {each.cluster_id for each in kept.copies if each.cluster_id}
+    with suppress(EtcdpilotError, TimeoutError):
+        async with asyncio.timeout(seconds), opened(cluster, cluster) as context:
+            kept = replace(kept, cluster_id=context.identity.cluster_id)
+            ids.add(kept.cluster_id)
+    files = (copy for each in ids for copy in copies_in_state(state_home() / "clusters" / each))
+    unread = dict(cluster.on_hosts.unread_hosts) if cluster.on_hosts else {}
+    return kept.plus(files, unread if sites else {"the cluster": NO_HOSTS})
+
+
+@asynccontextmanager
+async def selected_copy(
+    call: Invocation,
+    name: str,
+    data_dir: str | None = None,
+    wal_dir: str | None = None,
+    tools_image: str = "",
+) -> AsyncIterator[BackupInput]:
+    """Yield a copy as a temporary data directory. The connections end once it is fetched."""
+    if context := click.get_current_context(silent=True):
+        tools_image = tools_image or context.meta.get("tools_image", "")
+    async with AsyncExitStack() as stack:
+        async with selected_sites(call, data_dir, wal_dir, tools_image) as (sites, _):
+            if data_dir and (parts := split_name(name)):  # only the user knows its member's name
+                sites = [replace(x, place=replace(x.place, name=parts[0])) for x in sites]
+            data = await stack.enter_async_context(fetched_copy(sites, name))
+        yield data
+
+
+def kept_text(kept: KeptCopies) -> str:
+    head = ("kept since", "revision", "size", "reason", "name")
+    lines = ["Kept copies:", columns(head, map(cells_of, kept.copies[::-1]))] if kept.copies else []
+    lines += [clean(f"! {each.name}: {each.problem}") for each in kept.copies if each.problem]
+    lines += [
+        clean(f"! Not searched for kept copies: {x}. {y}") for x, y in kept.unexamined.items()
+    ]
+    return "\n".join(lines) or "No kept copies."
+
+
+def cells_of(copy: KeptCopy) -> tuple[str, ...]:
+    revision = f"about {copy.revision}" if copy.is_estimate else str(copy.revision or "?")
+    used = "?" if copy.size is None else size(copy.size)
+    return time_text(copy.time) if copy.time else "?", revision, used, copy.reason, copy.name
+
+
+def kept_document(kept: KeptCopies) -> dict[str, Any]:
+    unsearched = [{"member": name, "why": why} for name, why in kept.unexamined.items()]
+    return {"kept_copies": [*map(copy_document, kept.copies[::-1])], "not_searched": unsearched}
+
+
+def copy_document(copy: KeptCopy) -> dict[str, Any]:
+    where = fields_of(copy, "name", "member", "host", "path", "wal")
+    what = fields_of(copy, "time", "reason", "revision", "size", "cluster_id", "problem")
+    known = {name: None if value == "" else value for name, value in (where | what).items()}
+    return known | {"revision_is_estimate": copy.is_estimate}

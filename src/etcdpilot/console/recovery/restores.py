@@ -1,0 +1,231 @@
+"""What `restore` and `recover quorum` share: options, the question, and the text at the end."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.changing.dialog import (
+    WAYS_BACK,
+    Question,
+    cluster_and_place,
+    confirm,
+    confirm_name,
+    print_ways_back,
+)
+from etcdpilot.console.groups import flag
+from etcdpilot.console.text import clean, wrapped
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
+from etcdpilot.model.units import briefly, plural
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from datetime import datetime
+
+    from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.restore_record import Restore
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+RESCUE_GAP = (
+    f"Deleted files are only in the copies named *{RESCUED}. Use the last one. "
+    "Writes between that copy and the stop were not kept."
+)
+
+LOST = click.option(
+    "--lost",
+    multiple=True,
+    metavar="MEMBER",
+    help="A member whose machine is gone for good. It is left out. Can be repeated.",
+)
+KEEP_REVISIONS = flag(
+    "--keep-revisions",
+    help="Keep the revision of the data. Without this option it is raised, so that watches notice the change.",
+)
+DETAILS = flag("--details", help="Print each step, and all tables in full.")
+CONFIRMED = flag(
+    "--yes", help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean."
+)
+
+
+def confirm_restore(meant: str | None, *, yes: bool) -> Question:
+    """Return the question before a restore. On real hosts, the user types the cluster's name.
+
+    A plain yes is not enough there: the cluster stops, and continues from an earlier state.
+    """
+
+    def ask(context: ClusterContext, plan: Plan) -> None:
+        """Get the consent to a plan that restores, or raise Refused."""
+        name = context.wanted.name
+        sources = (each.step.source for each in plan.steps if isinstance(each.step, PrepareData))
+        source = label_of(next(sources, "the snapshot"))
+        if not context.wanted.abilities.is_confirmed_by_name:
+            if not yes and meant != name:
+                confirm(f"Restore {name} from {source}?")
+            return
+        refused = f"{name} was not restored."
+        why = f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name."
+        question = (
+            f"This restores {source} into {cluster_and_place(context)}. "
+            "Members that run there are stopped."
+        )
+        confirm_name(context, meant, question=question, refused=refused, why=why)
+
+    return ask
+
+
+def backup_text(name: str, manifest: Manifest, now: datetime) -> str:
+    """Say how old a backup is, and how many keys it has at which revision."""
+    age, keys = briefly(now - manifest.taken_at), plural(manifest.keys, "key")
+    return wrapped(
+        "", f"{clean(name)} is {age} old, and has {keys} at revision {manifest.revision}."
+    )
+
+
+@dataclass(frozen=True)
+class RestoreOutcome:
+    """Holds how a restore has ended, for a command that prints it after further work."""
+
+    verdict: str
+    losses: tuple[str, ...]  # that the user has accepted, or that a rescue could not prevent
+    kept: tuple[tuple[str, str], ...]  # each member, and the place of its old data
+    tasks: tuple[Remedy, ...]
+
+
+def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutcome:
+    """Collect the verdict, the losses, the old data and the user's tasks of a finished restore."""
+    losses = tuple(restore.source.accepted_loss) if restore else ()
+    kept = tuple(restore.kept) if restore else ()
+    verdict = "restored, with the loss that you accepted" if losses else "restored and verified"
+    if any(path.endswith(RESCUED) for _, path in kept):
+        losses += (RESCUE_GAP,)
+    tasks = tuple(tasks_after_restore(wanted, restore))
+    return RestoreOutcome(f"{wanted.name} is {verdict}.", losses, kept, tasks)
+
+
+def print_ending(
+    wanted: ClusterSpec, restore: Restore | None, last_task: Remedy, *, shows_details: bool = True
+) -> None:
+    """Print how a restore has ended, then its way back, and last what the user must still do."""
+    outcome = restore_outcome(wanted, restore)
+    ctx = click.get_current_context()
+    if ctx.meta.get(WAYS_BACK) and not shows_details:  # `undo` knows where the old data is
+        outcome = replace(outcome, kept=())
+    say(result_text(outcome))
+    print_ways_back(ctx)
+    say(tasks_text([task for task in (*outcome.tasks, last_task) if task]))
+
+
+def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
+    """Say how a restore has ended, where the old data is, and what the user must do now."""
+    outcome = restore_outcome(wanted, restore)
+    return f"\n{result_text(outcome)}\n{tasks_text(outcome.tasks)}"
+
+
+def result_text(outcome: RestoreOutcome) -> str:
+    """Give the verdict of a restore, the places of the old data, and the losses."""
+    lines = [outcome.verdict]
+    if outcome.kept:
+        lines.append("The data from before was kept here:")
+        lines += [f"    {member}: {clean(path)}" for member, path in outcome.kept]
+    lines += [wrapped("! ", clean(loss)) for loss in outcome.losses]
+    return "\n".join(lines)
+
+
+def tasks_text(tasks: Sequence[Remedy]) -> str:
+    """List tasks below their heading. Return "" if there are none."""
+    lines = [wrapped("- ", task).replace("- ! ", "- ", 1) for task in tasks]
+    return "\n".join(["Still to do:", *lines]) if lines else ""
+
+
+def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Remedy]:
+    """List what the user must do about the cluster's clients, users and v2 keys."""
+    others = "Restart clients that watch keys, so that they read them again."
+    if restore is None:
+        return [Remedy(others)]
+    if restore.bump:
+        others = (
+            f"Restart clients whose watches miss the jump to revision {restore.first_revision}."
+        )
+    programs: tuple[Advice, ...] = ()
+    if lines := restore.source.programs.after_restore:
+        programs = (Remedy(*lines),)
+    if wanted.abilities.follows_manager:
+        programs = kubernetes_text(wanted, restore)
+    tasks = [Remedy(each) for each in programs or (others,)]
+    tasks += filter(None, (auth_text(wanted, restore), v2_text(wanted, restore)))
+    return tasks
+
+
+def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+    """Say how to get back the keys of the v2 API after a restore, if there may have been any."""
+    source, file = restore.source, "v2-keys.jsonl"
+    if not (source.v2_keys or wanted.serves_v2):
+        return Remedy()
+
+    def importing(path: str) -> Command:
+        """Return the command that imports v2 keys: as v2 if that is served, or else as v3."""
+        if wanted.serves_v2:
+            return Command("kv import {} --api v2", path)
+        return Command("kv import {} --only-missing --leases", path)
+
+    verb = "write back" if wanted.serves_v2 else "copy to v3"
+    ways: list[Advice | Command] = []
+    if source.v2_keys:
+        ways += [
+            f"To {verb} the {plural(source.v2_keys, 'v2 key')} of the backup:",
+            Command("kv export --api v2 --backup {} > {}", source.name, file),
+            importing(file),
+        ]
+    if restore.v2_before:
+        ways += [
+            f"{'Or, to' if ways else 'To'} {verb} those that the cluster had until now:",
+            importing(restore.v2_before),
+        ]
+    ways = ways or [
+        "None were read from the old members. If they had some, these are still in the renamed data.",
+        "If the newest backup has some, this writes them back:",
+        Command("kv export --api v2 --backup latest > {}", file),
+        importing(file),
+    ]
+    return Remedy("! The restored cluster has no keys of the v2 API.", *ways)
+
+
+def kubernetes_text(wanted: ClusterSpec, restore: Restore) -> tuple[Advice, ...]:
+    """Say what to restart after a restore under kubeadm, and how lost nodes rejoin.
+
+    The steps have already restarted what runs on the nodes of the members.
+    """
+    lines: list[Advice] = [
+        "Restart the kubelets of the workers, and API servers on nodes without a member. The others were restarted."
+    ]
+    if restore.lost:
+        lines.append(wanted.manager.rejoining(restore.lost))
+        lines.append(Remedy("If a lost node boots again, stop its old cluster:", Command("apply")))
+    return tuple(lines)
+
+
+def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+    """Say what a restore means for logins, and where its users differ from the cluster file."""
+    source = restore.source
+    tokens = "Restart clients that log in with a password: calls with a token from before the restore can hang."
+    lines: list[Advice] = [tokens] if source.auth_enabled else []
+    if differences := source.differences_from(wanted.auth):
+        lines += [
+            "! Authentication does not match the cluster file:",
+            *(f"  {clean(each)}" for each in differences.sentences),
+            differences.remedy,
+        ]
+    elif source.auth_enabled and wanted.auth is not None and restore.verb == "restore":
+        lines += [
+            Remedy(
+                "The passwords are those of the backup. To set the present ones:", Command("apply")
+            )
+        ]
+    return Remedy(*lines)

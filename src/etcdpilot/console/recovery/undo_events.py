@@ -1,0 +1,176 @@
+"""Finds the events of the selected cluster that `undo` can go back behind, and shows them."""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from etcdpilot.console.recovery.kept_copies import copy_document, selected_copies
+from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.console.text import clean, columns
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, split_name
+from etcdpilot.model.reports.undo_events import EventKind, UndoEvent, corrections_of, events_of
+from etcdpilot.model.reports.way_back import as_events
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.restore_record import GivenUpCopy, Restore
+from etcdpilot.model.units import briefly
+from etcdpilot.observing.starts.kept_layout import time_in_name
+from etcdpilot.state.directory import StateFolder, state_home
+from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
+from etcdpilot.state.restores import last_restore, unfinished
+from etcdpilot.workflows.context.kept_copies import copies_in_state
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.state_places import state_of
+from etcdpilot.workflows.repair.volume_change import state_of_host
+
+
+@dataclass(frozen=True)
+class History:
+    """Holds the events of one cluster, the newest first, and what going back needs besides."""
+
+    events: Sequence[UndoEvent]
+    kept: KeptCopies
+    cluster: str = ""  # its name, if it has a cluster file
+    lost: tuple[
+        str, ...
+    ] = ()  # members that the last restore has left out, until they are replaced
+    interrupted: Restore | None = None
+
+
+def history_of(
+    call: Invocation, data_dir: str | None, wal_dir: str | None, tools_image: str
+) -> History:
+    """List the kept copies of the selected cluster or directory, and read what is recorded."""
+    kept = asyncio.run(selected_copies(call, data_dir, wal_dir, tools_image))
+    if data_dir:
+        return history_of_directory(data_dir, kept, Path(call.state) if call.state else None)
+    cluster = call.choose_cluster()
+    if isinstance(cluster, ExternalCluster):
+        return history_without_file(cluster, kept)
+    return history_with_file(cluster, kept)
+
+
+def history_with_file(cluster: SelectedCluster, kept: KeptCopies) -> History:
+    """Read the state directory of a cluster file."""
+    state = state_of(cluster.wanted, cluster.state)
+    identity, restore = state.identity(), last_restore(state)
+    present = dict(identity.member_ids) if identity else {}
+    known = {*cluster.wanted.names, *cluster.wanted.former_names}
+    lost = tuple(x for x in (restore.lost if restore else ()) if x in known and x not in present)
+    events = events_of(*recorded_in([state]), kept.copies, identity.cluster_id if identity else "")
+    return History(events, kept, cluster.wanted.name, lost, unfinished(state))
+
+
+def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
+    """Read the records that this machine has for these hosts, and for each ID of the cluster."""
+    installed = replace(cluster, user=None).config().installed
+    places = {(each.host, each.manager.namespace) for each in installed}
+    states = [state_of_host(host, None, namespace) for host, namespace in places]
+    copies = [*kept.copies]
+    for state in states:  # the old data of k3s, RKE2 and k0s is kept there
+        copies += copies_in_state(state.root)
+    ids = {copy.cluster_id for copy in copies} | {kept.cluster_id}
+    states += (StateFolder(state_home() / "clusters" / each) for each in ids if each)
+    if cluster.state:
+        states.append(StateFolder(cluster.state))
+    names = {each.name for each in installed}
+    recorded, pending = (
+        [copy for copy in records if copy.member in names or names.intersection(copy.side)]
+        for records in recorded_in(states)
+    )
+    events = events_of(recorded, pending, copies, kept.cluster_id)
+    if cluster.on_hosts:
+        events += corrections_of(file for member in installed for file in old_files_of(member))
+    return History(sorted(events, key=lambda event: event.time, reverse=True), kept)
+
+
+def history_of_directory(data_dir: str, kept: KeptCopies, home: Path | None) -> History:
+    """Read the record of this machine. Only the user knows the member, so the paths count."""
+    paths = {copy.path for copy in kept.copies}
+    recorded, pending = recorded_in([state_of_host("", home, "")])
+    members = {}
+    for copy in (*recorded, *pending):
+        member, path = split_name(copy.name) or ("", "")
+        if path in paths or path.startswith(f"{data_dir}/"):
+            members[path] = member
+    recorded, pending = (
+        [copy for copy in records if copy.name.partition(":")[2] in members]
+        for records in (recorded, pending)
+    )
+    copies = [replace(copy, member=members.get(copy.path, copy.member)) for copy in kept.copies]
+    return History(events_of(recorded, pending, copies, ""), kept)
+
+
+def recorded_in(states: Sequence[StateFolder]) -> tuple[list[GivenUpCopy], list[GivenUpCopy]]:
+    """Return the recorded copies of changes that have ended, and those of interrupted ones."""
+    recorded: list[GivenUpCopy] = []
+    pending: list[GivenUpCopy] = []
+    for state in states:
+        recorded += state.read(REPLACED_DATA)
+        pending += as_events(state.read(GIVEN_UP))
+    return recorded, pending
+
+
+def old_files_of(member: InstalledMember) -> Iterator[KeptCopy]:
+    """Yield the old versions that corrections have kept beside the files of a member."""
+    for folder in {posixpath.dirname(file.path) for file in member.files}:
+        with suppress(OSError, EtcdpilotError):
+            for name in sorted(member.machine.names(folder)):
+                if name.startswith(".") and ".aside-" in name and (time := time_in_name(name)):
+                    yield KeptCopy(member.name, f"{folder}/{name}", member.host, time)
+
+
+def summary_of(event: UndoEvent) -> str:
+    """Say what an event has done."""
+    members = {each.member for each in event.recorded} | {each.member for each in event.copies}
+    who = listed(tuple(sorted(filter(None, members))))
+    if event.kind is EventKind.CORRECTED:
+        return f"repair corrected files of {who}"
+    if event.kind is EventKind.REJOINED:
+        return f"{who} left or rejoined"
+    return f"{event.command} replaced the data of {who}"
+
+
+def age_of(event: UndoEvent) -> str:
+    """Say how long ago an event was."""
+    return briefly(datetime.now(UTC) - event.time)
+
+
+def history_text(history: History) -> str:
+    """List the events, the newest last, and the places that could not be searched."""
+    rows = []
+    for event in reversed(history.events):
+        is_gone = event.kind is EventKind.REPLACED and event.source is None
+        revision = "gone" if is_gone else str(event.revision or "")
+        rows.append((event.name, age_of(event), revision, summary_of(event)))
+    lines = [columns(("name", "age", "revision", "event"), rows) if rows else "Nothing to undo."]
+    unexamined = history.kept.unexamined.items()
+    lines += (clean(f"! Not searched for kept copies: {x}. {why}") for x, why in unexamined)
+    return "\n".join(lines)
+
+
+def history_document(history: History) -> dict[str, Any]:
+    """Return the JSON of `undo --list`."""
+    unsearched = [{"member": x, "why": why} for x, why in history.kept.unexamined.items()]
+    events = [
+        {
+            "name": event.name,
+            "kind": event.kind.value,
+            "time": event.time.isoformat(),
+            "command": event.command,
+            "revision": event.revision,
+            "copy": event.source and event.source.name,
+            "kept": [copy_document(copy) for copy in event.copies],
+        }
+        for event in reversed(history.events)
+    ]
+    return {"events": events, "not_searched": unsearched}

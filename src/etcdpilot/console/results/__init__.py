@@ -1,0 +1,1 @@
+"""The output of the other commands, one file per subject."""

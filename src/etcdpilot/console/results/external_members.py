@@ -1,0 +1,122 @@
+"""What the user has to do on the hosts after the member list of an external cluster has changed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from etcdpilot.console.advice import shown
+from etcdpilot.console.findings.status import summary
+from etcdpilot.libs.identifiers import plain_hex
+from etcdpilot.model.advice import Act, Remedy, instruct
+from etcdpilot.model.spec.managers import PLAIN, Manager
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.status import MemberRow, Status
+    from etcdpilot.rendering.join_instructions import Newcomer
+
+
+def added_text(name: str, status: Status, steps: int) -> str:
+    return next_step(name, status, steps) or f"{name} is a voting member already."
+
+
+def replaced_text(name: str, status: Status, steps: int) -> str:
+    return next_step(name, status, steps) or (
+        f"{name} answers, so it is not replaced. To move it to another host, add a member with another name there,\n"
+        f"and then remove {name}."
+    )
+
+
+def removed_text(name: str, status: Status, steps: int, manager: Manager = PLAIN) -> str:
+    after = manager.after_removal(name).checked()  # by the plan that removed it
+    if manager.owns_members:
+        return shown(Remedy(summary(status), f"{manager.name} still knows the node.", after))
+    return shown(Remedy(summary(status), after, client_urls(status)))
+
+
+def promoted_text(status: Status, steps: int) -> str:
+    return summary(status) if steps else "There is no learner."
+
+
+def moved_text(name: str, status: Status, steps: int) -> str:
+    row = row_of(status, name)
+    if row is None:
+        return ""
+    url = ",".join(row.peer_urls)
+    return shown(
+        instruct(
+            f"The other members look for {name} at {url} now. Unless it listens there already, restart it with:\n"
+            f"    --initial-advertise-peer-urls={url}  --listen-peer-urls={url}\n"
+            "Change its client URLs too, if they contain the old address.",
+            Act.RESTART,
+        )
+    )
+
+
+def row_of(status: Status, name: str) -> MemberRow | None:
+    """`name` may also be an ID."""
+    rows, number = status.members, plain_hex(name)
+    return next(
+        (row for row in rows if row.name == name or plain_hex(row.id or "") == number), None
+    )
+
+
+def client_urls(status: Status) -> str:
+    urls = ",".join(url for row in status.members for url in row.client_urls)
+    return f"Clients that use this cluster need its client URLs:\n    {urls}"
+
+
+def next_step(name: str, status: Status, steps: int) -> str:
+    """How to start the new member, if it does not run yet. Empty if nothing was done."""
+    row = row_of(status, name)
+    if row is None or row.state != "added":
+        return f"{summary(status)}\n{client_urls(status)}" if steps else ""
+    return start_text(newcomer(name, row, status))
+
+
+def newcomer(name: str, row: MemberRow, status: Status) -> Newcomer:
+    from etcdpilot.rendering.join_instructions import Newcomer
+
+    other = next(each for each in status.members if each.client_urls and each.peer_urls)
+    peers = {each.name: each.peer_urls for each in status.members}
+    return Newcomer(
+        name,
+        row.peer_urls[0],
+        peers,
+        other.client_urls[0],
+        other.peer_urls[0],
+        status.version or "",
+        status.shared_options,
+        status.installed,
+    )
+
+
+def start_documents(status: Status) -> list[dict[str, Any]]:
+    """Make an event for each member that waits to be started by hand."""
+    if not any(row.client_urls and row.peer_urls for row in status.members):
+        return []
+    added = (row for row in status.members if row.state == "added" and row.peer_urls)
+    return [start_document(newcomer(row.name, row, status)) for row in added]
+
+
+def start_document(new: Newcomer) -> dict[str, Any]:
+    from etcdpilot.rendering.join_instructions import options
+
+    return {
+        "event": "awaitsstart",
+        "host": new.host,
+        "version": new.version,
+        "options": dict(options(new)),
+    }
+
+
+def start_text(new: Newcomer) -> str:
+    from etcdpilot.diagnosing.wording.option_edits import change_options
+    from etcdpilot.rendering.join_instructions import options, start_instructions
+
+    again = "Once it is up, run the same command again to promote it."
+    for member in new.installed:
+        if member.files and new.peer_url in member.urls("initial-advertise-peer-urls"):
+            joining = {key: x for key, x in options(new) if not key.endswith("-urls")}
+            start = f"Start it with an empty data directory. {again}"
+            return shown(Remedy(change_options(member, joining).advice, start))
+    return "\n".join(["", *start_instructions(new), "", again])

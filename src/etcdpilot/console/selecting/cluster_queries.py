@@ -1,0 +1,153 @@
+"""Looks at the chosen cluster, whether it has a cluster file or only endpoints."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from etcdpilot.console.selecting.endpoints import (
+    AnyCluster,
+    ExternalCluster,
+    described_by_file,
+    logged_in,
+)
+from etcdpilot.console.selecting.invocation import Invocation
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.reports.status import Status
+
+
+# The argument is the previous diagnosis.
+Look = Callable[["Diagnosis | None"], Coroutine[Any, Any, "Diagnosis"]]
+Seen = TypeVar("Seen")
+
+
+def run_check(looking: Coroutine[Any, Any, Seen]) -> Seen:
+    """Run a check. If no member answers, show the error and exit with 1."""
+    try:
+        return asyncio.run(looking)
+    except (ClusterFailed, HostFailed) as error:
+        from etcdpilot.console.errors import show
+
+        show(error)
+        sys.exit(1)
+
+
+async def look_at_status(chosen: AnyCluster, external: ExternalCluster) -> Status:
+    from etcdpilot.workflows.change.status import status_of_cluster, status_of_external_cluster
+
+    if isinstance(chosen, ExternalCluster):
+        return await status_of_external_cluster(chosen.config(), chosen.name)
+    async with logged_in(chosen, external) as context:
+        return await status_of_cluster(context, with_hosts=True)
+
+
+async def judge_status(
+    chosen: AnyCluster, external: ExternalCluster, meanwhile: Callable[[Status], None]
+) -> Status:
+    from etcdpilot.workflows.doctor import status_verdict
+    from etcdpilot.workflows.repair.advice import advised_status, with_external_step
+
+    if isinstance(chosen, ExternalCluster):
+        config = chosen.config()
+        status = await status_verdict.judged_external_cluster(config, chosen.name, meanwhile)
+        diagnosis = status.diagnosis and await with_external_step(config, status.diagnosis)
+        if diagnosis is None:
+            return status
+        return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
+    async with logged_in(chosen, external) as context:
+        return await advised_status(chosen, context, meanwhile)
+
+
+async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Health:
+    from etcdpilot.workflows.change.status import health_of_cluster, health_of_external_cluster
+
+    if isinstance(chosen, ExternalCluster):
+        config = chosen.config()
+        health = await health_of_external_cluster(config)
+        if not any(each.machine.login for each in config.installed):
+            return health
+        from etcdpilot.workflows.doctor import firewalls
+
+        ports = await firewalls.try_configured_ports(config.installed)
+        return firewalls.with_blocked_ports(health, ports)
+    async with logged_in(chosen, external) as context:
+        health = await health_of_cluster(context)
+        if not (names := context.hosts.routes.around_closed_ports):
+            return health
+        from etcdpilot.workflows.doctor import firewalls
+
+        ports = await firewalls.try_behind_tunnels(context.hosts, names)
+        return firewalls.with_blocked_ports(health, ports)
+
+
+def find_diagnosis(
+    call: Invocation,
+    *,
+    compare_data: bool = False,
+    deep: bool = False,
+    by_timer: bool = False,
+    with_problems: bool = False,
+) -> Look:
+    """Return the function that examines the cluster and its timer. The password is asked for once,
+    even with --watch. `with_problems` adds what earlier runs of the maintenance have left open."""
+    chosen = call.choose_cluster()
+    look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
+    described = described_by_file(chosen)
+    if described is None:
+        return look
+    from etcdpilot.workflows.doctor.timers import with_timer_findings
+    from etcdpilot.workflows.upkeep.current_problems import with_open_problems
+
+    async def with_timer(earlier: Diagnosis | None) -> Diagnosis:
+        diagnosis = await look(earlier)
+        wanted, root = described.wanted, described.state
+        diagnosis = with_timer_findings(diagnosis, wanted, root, by_timer=by_timer)
+        return with_open_problems(diagnosis, root) if with_problems else diagnosis
+
+    return with_timer
+
+
+def look_at_cluster(
+    call: Invocation, chosen: AnyCluster, *, compare_data: bool, deep: bool
+) -> Look:
+    from etcdpilot.model.etcd.comparison import Effort
+
+    effort = Effort.COMPLETE if compare_data or deep else None
+    if isinstance(chosen, ExternalCluster):
+        config, name = chosen.config(), chosen.name
+
+        async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
+            from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+            from etcdpilot.workflows.repair.advice import with_external_step
+
+            found = await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)
+            return await with_external_step(config, found)
+
+        return from_outside
+
+    async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
+        from etcdpilot.workflows.doctor import diagnose
+
+        try:
+            async with logged_in(chosen, call.external) as context:
+                found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+                if not found.is_bad:
+                    return found
+                from etcdpilot.workflows.repair.advice import with_next_step
+
+                return await with_next_step(chosen, context, found)
+        except (EtcdpilotError, OSError) as error:
+            from etcdpilot.console.errors import unforeseen
+            from etcdpilot.workflows.doctor.unopened import diagnose_unopened
+
+            cause = unforeseen(error) if isinstance(error, OSError) else error
+            return await diagnose_unopened(chosen.wanted, chosen.state, cause)
+
+    return with_hosts

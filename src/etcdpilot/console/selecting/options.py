@@ -1,0 +1,81 @@
+"""Options that several commands have."""
+
+from functools import partial
+
+import click
+
+from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.selecting.invocation import Decorator, together
+
+TOOLS_HELP = "With --pods: an image with sh and GNU coreutils."
+TOOLS_IMAGE = click.option("--tools-image", default="", help=TOOLS_HELP)
+# For commands that need it only to fetch a kept copy. `selected_copy` finds it in the context.
+TOOLS_FOR_COPIES = click.option(
+    "--tools-image",
+    default="",
+    help=TOOLS_HELP,
+    expose_value=False,
+    callback=lambda context, _, image: context.meta.update(tools_image=image),
+)
+ALLOW_REDUCED_REDUNDANCY = renamed_option(
+    "--allow-reduced-redundancy",
+    "--allow-thin",
+    "reduced_redundancy",
+    is_flag=True,
+    help="Remove a healthy member before its replacement has joined. Lowers the fault tolerance meanwhile.",
+)
+
+
+ALLOW_REVERT = flag(
+    "--allow-revert",
+    "revert",
+    help="Accept a cluster file that reverts changes applied from another clone.",
+)
+
+
+SSH_LOGIN = together(
+    click.option("--identity", default="", help="File of the SSH key."),
+    flag(
+        "--accept-new-host-keys",
+        "accept_new",
+        help="Accept and record the keys of hosts that are not in known_hosts yet.",
+    ),
+)
+
+# Each command says in its help what it uses these for.
+etcd_dir_option = partial(renamed_option, "--etcd-dir", "--etcd", "etcd")
+etcd_image_option = partial(renamed_option, "--etcd-image", "--image", "image", default="")
+ca_key_option = partial(click.option, "--ca-key", default="", metavar="FILE")
+
+
+def yes_i_mean(text: str) -> Decorator:
+    return click.option("--yes-i-mean", "meant", metavar="NAME", help=text)
+
+
+MEANT = yes_i_mean(
+    "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
+)
+KEY_PREFIX = renamed_option(
+    "--key-prefix", "--prefix", "prefix", default="", help="Only keys with this prefix."
+)
+
+# By their keys below `backup.keep`, in the order of `RetentionPolicy`.
+KEEP_RULES = {
+    "last": "of the newest backups",
+    "hourly": "hourly backups: the newest one of each hour",
+    "daily": "daily backups: the newest one of each day",
+    "weekly": "weekly backups: the newest one of each week",
+    "monthly": "monthly backups: the newest one of each month",
+}
+KEEP = together(
+    *(
+        click.option(
+            f"--keep-{rule}",
+            rule,
+            default=0,
+            type=click.IntRange(0),
+            help=f"Keep this many {what}.",
+        )
+        for rule, what in KEEP_RULES.items()
+    )
+)

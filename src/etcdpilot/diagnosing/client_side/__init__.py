@@ -1,0 +1,1 @@
+"""The rules about clients: whether they reach the members, and what they do there."""

@@ -1,0 +1,86 @@
+"""Reports members that answer etcdpilot, but that their clients or peers cannot reach."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.wording.firewall_advice import opening
+from etcdpilot.diagnosing.wording.option_edits import installed_as, with_places
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.code_names import (
+    BAD_CONTAINER_SETTING,
+    CONTRADICTING_OPTION,
+    DEAD_CLIENT_ADDRESS,
+    LINT_PREFIX,
+    PEERS_BLOCKED,
+)
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.port_access import PortAccess, PortReach
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.member_state import Standing
+
+OF_OPTIONS = (CONTRADICTING_OPTION, BAD_CONTAINER_SETTING, LINT_PREFIX)
+
+
+def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Append them: a closed client port explains no other finding."""
+    explained = {x.where for x in found if x.severity.is_bad and x.rule.startswith(OF_OPTIONS)}
+    running = {
+        x.name for x in evidence.members if x.answers or standing(x, evidence) is Standing.HIDDEN
+    }
+    dead_ends = (
+        dead_address(each, evidence)
+        for each in evidence.client_ports
+        if each.reach is PortReach.DEAD_END and each.member in running - explained
+    )
+    return [*found, *blocked_client_ports(evidence.client_ports), *dead_ends]
+
+
+def blocked_peer_ports(ports: Iterable[PortAccess]) -> Iterator[Finding]:
+    for port in (each for each in ports if each.reach is PortReach.BLOCKED):
+        finding = blocked(port, "peer", "Members must reach each other.")
+        yield replace(finding, isolates=(port.member,))
+
+
+def blocked_client_ports(ports: Iterable[PortAccess]) -> Iterator[Finding]:
+    for port in (each for each in ports if each.reach is PortReach.BLOCKED):
+        yield for_clients(blocked(port, "client", "No client on another host is connected."), port)
+
+
+def blocked(port: PortAccess, side: str, why: str) -> Finding:
+    what = f"A firewall blocks its {side} port {port.url.port}: {port.url} can be reached from its own host, "
+    what += f"but not from {listed(port.refused)}."
+    if port.rule:
+        why += f" Its host has the rule: {port.rule}"
+    return Finding.error(PEERS_BLOCKED, port.member, what, why, opening_of(port))
+
+
+def opening_of(port: PortAccess) -> Remedy:
+    rules = Command.shell("nft list ruleset || iptables-save")
+    host = f"the host of {port.member}"
+    return Remedy(opening([port.url.port], host, port.firewall), "To list its rules:", rules)
+
+
+def dead_address(port: PortAccess, evidence: ClusterEvidence) -> Finding:
+    machines = listed(("its own host", *port.refused))
+    what = f"It advertises {port.url} in `advertise-client-urls`, which cannot be reached from {machines}."
+    why = "etcd listens, and no client on another host is connected. The address is wrong, or a firewall or NAT is in the way."
+    installed = installed_as(port.member, evidence)
+    if installed and installed.urls("listen-client-urls"):
+        why += f" `listen-client-urls` is {installed.options['listen-client-urls']}."
+    task = instruct("If the address is wrong, correct it, and restart the member.", Act.RESTART)
+    correction = with_places(task, {"advertise-client-urls": "URL"}, evidence, port.member)
+    remedy = Remedy(correction, "If it is right:", opening_of(port))
+    return for_clients(Finding.error(DEAD_CLIENT_ADDRESS, port.member, what, why, remedy), port)
+
+
+def for_clients(finding: Finding, port: PortAccess) -> Finding:
+    """Only warn if no other member has tried: the port may be closed to this machine alone."""
+    if port.is_proven:
+        return replace(finding, denies=HealthQuestion.CLIENTS)
+    look = "That may be meant. To try it from the other members, name their hosts with --host too. If clients fail:"
+    if port.admitted:
+        look = f"That may be meant: its host admits {listed(port.admitted)}. If a client fails, add its address there."
+        return replace(finding.reworded(look), severity=Severity.WARNING)
+    return replace(finding.reworded(Remedy(look, finding.remedy)), severity=Severity.WARNING)

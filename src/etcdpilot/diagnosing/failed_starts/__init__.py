@@ -1,0 +1,1 @@
+"""Reports members that do not start, and advises on them."""

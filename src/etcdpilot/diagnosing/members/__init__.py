@@ -1,0 +1,1 @@
+"""The rules about members: their quorum, hosts, options, releases and speed."""

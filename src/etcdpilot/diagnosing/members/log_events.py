@@ -1,0 +1,225 @@
+"""Judges what the members have logged in the last hour."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import timedelta
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
+from etcdpilot.libs.log_times import parse_time
+from etcdpilot.model.advice import Command
+from etcdpilot.model.code_names import (
+    CLIENT_REQUESTS_FAIL,
+    FAULT_IN_LOG,
+    FREQUENT_ELECTIONS,
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    SLOW_DISK,
+)
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.log_events import LogEvent
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import plural, time_text
+
+# Entries and groups of the catalogue. One line of these is enough.
+SEVERE = {"slow-disk", "overloaded", "stores-differ"}
+# A crash for these reasons passes without anybody's help, so nobody may have noticed it.
+PASSING = {"limits", "unit-ended", "systemd-oom-kill", "disk-fails", "disk-full", "report-bug"}
+# These can keep members that run from finding each other.
+SEPARATING = {"certificates", "handshakes", "dns", "other-clusters"}
+
+UNREACHABLE = "peer-unreachable"
+# These findings say that members do not work, and not why.
+SYMPTOMS = (NO_QUORUM, MEMBER_DOWN, NEVER_STARTED, NO_MEMBER_ANSWERS, NO_LEADER)
+REPEATED, RETURNING = 10, 3  # lines, and episodes
+SETTLED = timedelta(seconds=30)  # after a start, until its peers have noticed
+LATELY = timedelta(minutes=15)
+
+
+def is_among(event: LogEvent, names: set[str]) -> bool:
+    return event.entry in names or event.group in names
+
+
+def is_notable(event: LogEvent) -> bool:
+    is_of_connections = is_among(event, {*SEPARATING, UNREACHABLE}) and event.count >= REPEATED
+    return is_of_connections or event.ends_process or is_among(event, SEVERE)
+
+
+def with_log_events(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """A line becomes the cause of an outage only if nothing else explains it: what the files and
+    the hosts show is better evidence. `found` has the worst first."""
+    found = list(found)
+    for events in by_meaning(x for x in evidence.events if deserves_finding(x, evidence)):
+        own = finding_for(events, evidence)
+        members = {each.member for each in events}
+        found = [
+            x for x in found if not (x.rule == own.rule == SLOW_DISK and is_milder(x, members))
+        ]
+        worst = next((each for each in found if each.severity.is_bad), None)
+        if worst and worst.rule in SYMPTOMS and any(can_cause(x, worst, evidence) for x in events):
+            wait = f"First correct the cause, {own.rule}."
+            found.remove(worst)
+            found[:0] = replace(own, severity=worst.severity), worst.because_of(own, wait)
+        elif worst and any(is_of_peers(x, evidence) and not x.is_over for x in events):
+            found.append(own.because_of(worst, own.remedy) if worst.isolates else own)
+        else:
+            found.append(own)
+        if explains_elections(events, evidence):
+            elections = [x.because_of(own, x.remedy) for x in found if x.rule == FREQUENT_ELECTIONS]
+            found = [x for x in found if x.rule != FREQUENT_ELECTIONS] + elections
+    return found
+
+
+def is_milder(finding: Finding, members: set[str]) -> bool:
+    return finding.where in members and not finding.severity.is_bad
+
+
+def by_meaning(events: Iterable[LogEvent]) -> list[list[LogEvent]]:
+    """Group them. Who refuses a peer knows why, and the peer learns only that it was refused."""
+    groups = defaultdict(list)
+    for event in sorted(events, key=lambda x: (x.is_over, bool(x.follows), not x.refused)):
+        groups[event.entry, event.meaning, event.is_over].append(event)
+    return list(groups.values())
+
+
+def deserves_finding(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Leave out what has a finding of its own, and what a restart explains or has cured."""
+    if not is_notable(event) or (event.follows and event.ends_process):
+        return False
+    if event.ends_process:
+        is_looping = any(x.name == event.member and x.faults for x in failed_members(evidence))
+        return event.is_over and is_among(event, PASSING) and not is_looping
+    starts = [each.started for each in metrics_of(evidence).values()]
+    if event.entry == UNREACHABLE:
+        has_passed = event.is_over and quorum_of(evidence).is_complete
+        is_member = any(host in peer_hosts(evidence) for host in event.hosts)
+        return has_passed and is_member and is_after_starts(event, evidence)
+    if misses_stopped_container(event, evidence):
+        return False
+    if is_of_peers(event, evidence):
+        is_current = not event.is_over and event.last.timestamp() > max(starts, default=0)
+        return is_current and not quorum_of(evidence).is_complete
+    return True
+
+
+def misses_stopped_container(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """An engine resolves the name of a container only while that runs, so DNS is not at fault."""
+    lookup = re.search(r"lookup ([\w.-]+)", event.example)
+    if lookup is None:
+        return False
+    failed = (each for each in failed_members(evidence) if not each.works)
+    down = {each.location.where for each in failed if not each.examination.runs or each.faults}
+    engines = (each.engine for each in evidence.installed if each.where in down)
+    return any(each and lookup[1] in each.aliases for each in engines)
+
+
+def peer_hosts(evidence: ClusterEvidence) -> set[str]:
+    urls = urls_in(*(url for entry in entries_of(evidence) for url in entry.peer_urls))
+    addresses = (address for each in evidence.installed for address in each.seen.addresses)
+    return {*addresses, *(url.host for url in urls)}
+
+
+def is_of_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Tell whether it is about a connection between members. Older releases log no port."""
+    if not is_among(event, SEPARATING) or event.refused == "client":
+        return False
+    if event.refused and event.entry != "peer-address" and event.hosts:
+        return not event.hosts.isdisjoint(peer_hosts(evidence))
+    return True
+
+
+def can_cause(event: LogEvent, symptom: Finding, evidence: ClusterEvidence) -> bool:
+    """No line explains that a member is stopped, and no refused connection that it hangs."""
+    stopped = {
+        x.name
+        for x in failed_members(evidence)
+        if x.examination.runs is False or x.examination.resume
+    }
+    running = {each.member for each in evidence.events if not each.is_over} - stopped
+    running |= {x.name for x in evidence.members if standing(x, evidence).runs_in_vain}
+    if event.is_over or event.member in stopped:
+        return False
+    if symptom.where == CLUSTER and len(running) < quorum_of(evidence).needed:
+        return False
+    if event.entry == "slow-disk":
+        return symptom.where in (event.member, CLUSTER)
+    return is_of_peers(event, evidence) and symptom.where in (*running, CLUSTER)
+
+
+def explains_elections(events: Sequence[LogEvent], evidence: ClusterEvidence) -> bool:
+    texts = evidence.elections.times if evidence.elections else ()
+    times = [parse_time(each.replace(" UTC", "Z"), evidence.now).at for each in texts]
+    pauses = [x for x in events if x.ends_process or x.entry in ("slow-disk", UNREACHABLE)]
+    return bool(times) and all(
+        time and any(x.first - SETTLED < time < x.last + SETTLED for x in pauses) for time in times
+    )
+
+
+def is_after_starts(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    starts = (each.started for each in metrics_of(evidence).values())
+    return (event.last - SETTLED).timestamp() > max(starts, default=0)
+
+
+def side_notes(findings: Sequence[Finding], evidence: ClusterEvidence) -> Iterator[str]:
+    """Word each fatal or frequent message that no finding quotes, and no restart explains."""
+    said = " ".join(each.what + each.why for each in findings)
+    for entry in dict.fromkeys(each.entry for each in evidence.events):
+        events = [each for each in evidence.events if each.entry == entry]
+        if any(x.meaning in said or x.example in said or x.follows for x in events):
+            continue
+        frequent = (x for x in events if x.count >= REPEATED or x.entry == "late-heartbeat")
+        if events[0].ends_process or any(is_after_starts(each, evidence) for each in frequent):
+            yield f"{members_of(events)}: {events[0].meaning}. {course_of(events)}"
+
+
+def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
+    event, rule = events[0], FAULT_IN_LOG
+    what, remedy = f"Its log shows that {event.meaning}.", event.todo
+    if event.entry == "slow-disk":
+        rule, what = SLOW_DISK, f"The disk stalled: {event.meaning}."
+        remedy = "Give etcd an SSD of its own. Check what else used the disk at that time."
+    elif event.ends_process:
+        state = "serves" if quorum_of(evidence).holds else "runs"
+        what = f"The member crashed, and {state} again: {event.meaning}."
+        remedy = "Unless you know why, read its log: " + Command("logs {}", event.member)
+    elif event.entry == UNREACHABLE:
+        what = "It lost contact with a peer, although no member has restarted."
+        remedy = "Look for a network fault, or a pause of a machine, at that time."
+    elif event.refused and not is_of_peers(event, evidence):
+        callers = tuple(sorted({host for each in events for host in each.hosts}))[:3]
+        client = f"a client at {listed(callers)}" if callers else "a client"
+        rule, what = CLIENT_REQUESTS_FAIL, f"The member refuses {client}: {event.meaning}."
+    keeps_returning = any(
+        is_among(x, SEVERE) and x.episodes >= RETURNING and evidence.now - x.last < LATELY
+        for x in events
+    )
+    severity = Severity.ERROR if keeps_returning else Severity.WARNING
+    why = f"{course_of(events)} The log says: {event.example}"
+    return Finding(rule, severity, members_of(events), what, why, remedy)
+
+
+def members_of(events: Sequence[LogEvent]) -> str:
+    return listed(tuple(sorted({each.member for each in events})))
+
+
+def course_of(events: Sequence[LogEvent]) -> str:
+    """Say how often and when it has happened, and whether it is over."""
+    first, last = min(x.first for x in events), max(x.last for x in events)
+    count, episodes = sum(x.count for x in events), max(x.episodes for x in events)
+    times = " to ".join(dict.fromkeys(time_text(each, local=True) for each in (first, last)))
+    sentences = [f"{plural(count, 'line')}, {times}."]
+    if episodes >= RETURNING:
+        sentences.append(f"It keeps returning: {episodes} episodes.")
+    is_over = all(each.is_over for each in events)
+    sentences.append("It is over." if is_over else "It may still be going on.")
+    together = {x.member for x in events if x.first - first < SETTLED}
+    if len(together) > 1:
+        sentences.append(f"It hit {len(together)} members at once.")
+    return " ".join(sentences)

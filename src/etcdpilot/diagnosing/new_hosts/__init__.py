@@ -1,0 +1,1 @@
+"""Judges hosts before they get members."""

@@ -1,0 +1,1 @@
+"""The rules for members in the pods of a StatefulSet."""

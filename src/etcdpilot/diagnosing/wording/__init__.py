@@ -1,0 +1,1 @@
+"""Words the edits, restarts and firewall commands that several rules advise."""

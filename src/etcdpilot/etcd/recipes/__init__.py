@@ -1,0 +1,1 @@
+"""What is built from several calls: locks, elections, mirrors and registrations."""

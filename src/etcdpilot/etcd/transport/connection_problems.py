@@ -1,0 +1,116 @@
+"""Finds out why there is no connection to an endpoint, by connecting to it without gRPC. gRPC
+reports the reason only as text, which changes between its releases."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import ssl
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
+from etcdpilot.etcd.errors import Failure, TlsProblem
+from etcdpilot.etcd.transport import dialer
+from etcdpilot.etcd.transport.channels import Tls
+from etcdpilot.etcd.transport.tls_context import shared_context
+from etcdpilot.model.unreachable import NoAnswer
+
+# OpenSSL's X509_V_ERR_ numbers, and its names of errors.
+NOT_YET_VALID, EXPIRED, NAME_MISMATCH, ADDRESS_MISMATCH = 9, 10, 62, 64
+NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG")
+
+
+async def find_connection_problem(
+    endpoint: Endpoint, tls: Tls | None, within: float
+) -> Failure | None:
+    """Why no request can be sent to this endpoint. None if Python can connect to it."""
+    tls = tls or Tls()
+    name = endpoint.name or tls.server_name or endpoint.host
+    try:
+        # Reading the authorities of this machine may take longer than the connection.
+        context = shared_context(tls.ca, tls.cert, tls.key, "h2") if endpoint.secure else None
+        async with asyncio.timeout(max(within, dialer.opening_seconds())):
+            await _connect(endpoint, context, name if endpoint.secure else None)
+    except TimeoutError:
+        return hanging(endpoint, within)
+    except _OtherProgram:
+        return no_answer(endpoint, NoAnswer.OTHER_PROGRAM)
+    except ssl.SSLCertVerificationError as error:
+        return not_sent(
+            endpoint,
+            f"its certificate is not accepted: {error.verify_message}",
+            _certificate_problem(error.verify_code),
+        )
+    except ssl.SSLError as error:
+        return _failed_handshake(endpoint, error)
+    except socket.gaierror as error:
+        return not_sent(endpoint, f"the name {endpoint.host} was not found: {error.strerror}")
+    except ConnectionRefusedError:
+        return no_answer(endpoint, NoAnswer.REFUSED)
+    except OSError as error:
+        cause = os.strerror(error.errno) if error.errno else str(error)
+        return not_sent(endpoint, cause) if cause else no_answer(endpoint, NoAnswer.CLOSED)
+    return None
+
+
+def not_sent(endpoint: Endpoint, text: str, tls: TlsProblem | None = None) -> Failure:
+    return Failure(str(endpoint), "UNAVAILABLE", text, sent=False, tls=tls)
+
+
+def no_answer(endpoint: Endpoint, kind: NoAnswer, tls: TlsProblem | None = None) -> Failure:
+    return replace(not_sent(endpoint, kind.value, tls), kind=kind)
+
+
+def hanging(endpoint: Endpoint, within: float) -> Failure:
+    return replace(
+        no_answer(endpoint, NoAnswer.HANGING), text=f"no connection within {within:.1f} s"
+    )
+
+
+class _OtherProgram(Exception):
+    """The answer is not HTTP/2."""
+
+
+async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None) -> None:
+    reader, writer = await dialer.connect(
+        endpoint.host, endpoint.port, ssl=context, server_hostname=name
+    )
+    try:
+        # Only an answer proves that the server accepted our certificate.
+        writer.write(HTTP2_GREETING)
+        answer = await reader.read(1)
+        if not answer:
+            raise ConnectionResetError
+        if answer != b"\0":  # HTTP/2 begins with the length of a short frame
+            raise _OtherProgram
+    finally:
+        writer.close()
+        with suppress(OSError):
+            await writer.wait_closed()
+
+
+def _failed_handshake(endpoint: Endpoint, error: ssl.SSLError) -> Failure:
+    name = error.reason or ""
+    if name == "TLSV1_ALERT_INTERNAL_ERROR":  # what Go answers if it finds no certificate
+        return no_answer(endpoint, NoAnswer.WITHOUT_CERTIFICATE, TlsProblem.OTHER)
+    if "_ALERT_" in name:
+        return not_sent(
+            endpoint,
+            f"it refused the client certificate, or wants one ({name})",
+            TlsProblem.CLIENT_REFUSED,
+        )
+    if name in NO_TLS:
+        return not_sent(endpoint, "it does not speak TLS", TlsProblem.NO_TLS)
+    return not_sent(
+        endpoint, f"the TLS handshake failed{f' ({name})' if name else ''}", TlsProblem.OTHER
+    )
+
+
+def _certificate_problem(verify_code: int) -> TlsProblem:
+    if verify_code in (NOT_YET_VALID, EXPIRED):
+        return TlsProblem.NOT_VALID_NOW
+    if verify_code in (NAME_MISMATCH, ADDRESS_MISMATCH):
+        return TlsProblem.WRONG_NAME
+    return TlsProblem.WRONG_AUTHORITY

@@ -1,0 +1,1 @@
+"""Finds and changes an etcd that something else has installed."""

@@ -1,0 +1,1 @@
+"""The scripts and parts of scripts that the other folders build on."""

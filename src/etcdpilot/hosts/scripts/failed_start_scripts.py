@@ -1,0 +1,103 @@
+"""The scripts that read the log and the data directory of a member that does not start, or shows
+signs of a fault. They change nothing, and run on this machine or over SSH."""
+
+import re
+from collections.abc import Awaitable, Callable
+
+from etcdpilot.files.scripts import script_beside
+from etcdpilot.hosts.scripts.file_stamps import STAMPS
+from etcdpilot.hosts.scripts.moved_files import MOVED_FILE
+from etcdpilot.hosts.scripts.same_process import SAME_PROCESS
+from etcdpilot.hosts.scripts.script_output import UNLESS_KILLED
+from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, MemberLocation
+from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
+from etcdpilot.model.spec.managers import MANIFESTS
+
+# Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
+RunScript = Callable[..., Awaitable[bytes]]
+DOING = "reading the log and the data of etcd"
+BLOCK = 1 << 16
+LISTENING = {
+    "listen-client-urls": "http://localhost:2379",
+    "listen-peer-urls": "http://localhost:2380",
+    "listen-metrics-urls": "",
+}
+TLS_FILES = tuple(
+    f"{port}{name}-file" for port in ("", "peer-") for name in ("cert", "key", "trusted-ca")
+)
+SUPERVISOR_ARGUMENTS = ("supervisorctl", "supervisord.conf", "supervised")
+
+# Prints pairs of a word and a value, each ended by a NUL, and nothing for a sound member.
+# $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs, $7 engine, $8 container;
+# then OPTION=FILE, and manager=UNIT for a static pod.
+GLANCE = (
+    OWN_ENGINE + MOVED_FILE + SAME_PROCESS + UNLESS_KILLED + script_beside(__file__, "glance.sh")
+)
+# The same, and the log and the files. A stack can have thousands of lines. If a program that all
+# probes use fails, so does the script: its silence would pass for missing files.
+EXAMINE = GLANCE + ENGINE_LOG + STAMPS + script_beside(__file__, "examine.sh")
+
+# $1 a file, $2 the first block, $3 how many. Without `fullblock`, the dd of uutils silently drops
+# what it could not write at once.
+READ_BLOCKS = (
+    f'[ -f "$1" ] && dd if="$1" bs={BLOCK} skip="$2" count="$3" iflag=fullblock 2>/dev/null'
+)
+
+
+def arguments(location: MemberLocation) -> tuple[str, ...]:
+    log = location.log
+    names = (name for name in (*TLS_FILES, "config-file") if name in location.options)
+    files = [f"{name}={location.options[name]}" for name in names]
+    if location.where.startswith(MANIFESTS):
+        files.append(f"manifest={location.where}")
+    ports = (f"{int(port):04X}" for _, port in client_places(location) if port.isdecimal())
+    files.append(f"client-ports={'|'.join(ports)}")
+    if location.directory:
+        files.append(f"directory={location.directory}")
+    if location.program:
+        files.append(f"program={location.program}")
+    if location.manager_unit:
+        files.append(f"manager={location.manager_unit}")
+    for name, value in zip(SUPERVISOR_ARGUMENTS, location.supervisor, strict=False):
+        files.append(f"{name}={value}")
+    logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
+    return (location.data, location.wal, location.user, *logs, *files)
+
+
+def client_places(location: MemberLocation) -> list[tuple[str, str]]:
+    return places_in(location.options.get("listen-client-urls", LISTENING["listen-client-urls"]))
+
+
+def places_in(urls: str) -> list[tuple[str, str]]:
+    return [place(each) for each in re.findall(r"https?://([^,/\s]+)", urls)]
+
+
+def listed_file(line: str) -> ListedFile:
+    """ValueError if this is not a line of the script."""
+    size, uid, mode, changed, owner, path = line.split(" ", 5)
+    owner = uid if owner == "UNKNOWN" else owner
+    return ListedFile(path, int(size), int(uid), owner, int(mode, 16), float(changed))
+
+
+def bad_file(role: str, path: str, state: str, barrier: str) -> BadFile:
+    return BadFile(role, path, FileState[state], listed_file(barrier) if barrier else None)
+
+
+def listeners(sockets: str, location: MemberLocation) -> tuple[tuple[str, str], ...]:
+    """Address and program of what listens where the member does, from the output of `ss`. That
+    names only programs of this user, unless it is root."""
+    urls = ",".join(location.options.get(name, default) for name, default in LISTENING.items())
+    wanted = places_in(urls)
+    found = []
+    for words in (line.split(None, 5) for line in sockets.splitlines()):
+        host, port = place(words[3] if len(words) > 3 else "")
+        if any(port == own and (host == ours or "*" in (host, ours)) for ours, own in wanted):
+            program = re.search(r'\(\("([^"]*)",pid=(\d+)', words[-1])
+            found.append((words[3], f"{program[1]} (process {program[2]})" if program else ""))
+    return tuple(found)
+
+
+def place(address: str) -> tuple[str, str]:
+    host, _, port = address.rpartition(":")
+    host = host.partition("%")[0].strip("[]")
+    return {"0.0.0.0": "*", "::": "*", "localhost": "127.0.0.1"}.get(host, host), port

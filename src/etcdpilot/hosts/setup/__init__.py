@@ -1,0 +1,1 @@
+"""Examines a host, and installs etcd on it."""

@@ -1,0 +1,1 @@
+"""Repairs members that somebody else runs: services, containers, pods and bare directories."""

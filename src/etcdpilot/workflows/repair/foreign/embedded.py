@@ -1,0 +1,206 @@
+"""Repairs the etcd inside k3s, RKE2 and k0s, as far as that can be done from outside.
+
+A rebuild ends with the best snapshot on one host, and with the steps that restore it. The user
+takes those: they edit another program's configuration, and no test can run that program.
+"""
+
+import posixpath
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from urllib.parse import quote
+
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.permissions import make_directory
+from etcdpilot.hosts.data_directory.member_data import MemberData, new_stamp
+from etcdpilot.libs.salvage.new_member import write_raised_snapshot
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import LeftUnhealthy, Refused
+from etcdpilot.model.etcd.space import quota_in
+from etcdpilot.model.next_step import REBUILD, Means, NextStep, Repair
+from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.disk_room import Filling, RoomDemand
+from etcdpilot.model.reports.given_up import sides_of_survivors
+from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
+from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
+from etcdpilot.state.given_up import close_given_up, note_given_up
+from etcdpilot.state.restores import keep_fetched
+from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.room import RoomRequest, room_refusals
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.stopped_data import has_active_unit
+from etcdpilot.workflows.repair.going_back import SET_ASIDE_FOLDER, must_go_back
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
+from etcdpilot.workflows.repair.report import RepairReport
+from etcdpilot.workflows.repair.symptoms import cause_of
+from etcdpilot.workflows.repair.volume_change import volumes_locked
+
+# $1 the name of a file that was sent.
+PUBLISH = 'mv -T -- "$new/$1" "$data/$1" && rm -rf -- "$new" && sync -f -- "$data"'
+
+
+class EmbeddedMembers(ForeignMembers):
+    """Is the `RepairPlatform` for k3s, RKE2 and k0s, whose members only the user stops and starts.
+
+    It is its own `MemberSupervisor`, which refuses where another would stop a member.
+    """
+
+    def __init__(
+        self,
+        cluster: ForeignCluster,
+        diagnosis: Diagnosis,
+        attempts: Attempts,
+        run: RepairRun | None,
+    ) -> None:
+        """Collect the symptoms, and give up the present data only if the user passes --rebuild.
+
+        That option counts without a quorum, or together with a kept copy as --backup. Only the user
+        starts these members, so only the user can say that no start helps. The rebuild itself asks
+        about separate histories.
+        """
+        super().__init__(cluster, diagnosis, attempts)
+        self.hosts = {member.name: member for member in cluster.config.installed}
+        self.is_given_up = bool(run and REBUILD in run.options and not self.picture.has_quorum)
+        self.way_back = run.backup if run and must_go_back(run) else None
+        if self.way_back:
+            self.is_given_up = True
+            self.go_back()
+        elif self.is_given_up:
+            self.symptoms = replace(self.symptoms, is_given_up=True)
+
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs that could make this move.
+
+        A rebuild is offered only once --rebuild has given up the data, and only builds a snapshot.
+        """
+        if move.cure is Cure.REBUILD and self.is_given_up:
+            yield Repair.through(
+                Means.DATA, cause_of(self.diagnosis, move), "Build the best snapshot"
+            )
+        yield from super().candidates_for(move, picture)
+
+    async def stop(self, name: str, *, runs: bool = False) -> bool:
+        """Stop nothing, but raise Refused if this member's unit is active, or its etcd `runs`.
+
+        Return False: it was not running.
+        """
+        member = self.hosts[name]
+        if runs or await has_active_unit(member):
+            what = f"{name} is not stopped, so a snapshot could lack its last writes."
+            remedy = Remedy(member.manager.recovery).replacing(self.with_kept_copy)
+            raise Refused(what, remedy=remedy, code="REF-044")
+        return False
+
+    def with_kept_copy(self, command: Command) -> Command:
+        """Add the user's --backup to a `repair` command, if this run returns to a kept copy."""
+        return command.option("--backup", self.way_back) if command.verb == "repair" else command
+
+    async def start(self, name: str) -> None:
+        """Do nothing: the user starts these members."""
+
+    async def is_still_stopped(self, survivors: ForeignSurvivors) -> bool:
+        """Return True if all members are stopped, and raise Refused otherwise.
+
+        An etcd can outlast the unit of RKE2 or k0s.
+        """
+        salvaged = {survivor.name: survivor for survivor in survivors.usable}
+        for name in self.hosts:
+            runs = salvaged[name].running if name in salvaged else await survivors.is_running(name)
+            await self.stop(name, runs=runs)
+        return True
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair.
+
+        For a rebuild, build the best snapshot, and raise the steps left to the user.
+        """
+        if repair.move.cure is not Cure.REBUILD:
+            return await super().carry_out(repair, run)
+        for name in self.hosts:
+            await self.stop(name)
+        data = {
+            name: MemberData(each.machine.run, locate_member(each))
+            for name, each in self.hosts.items()
+        }
+        site = replace(self.site(data, self, EMBEDDED, run), is_needed=self.is_still_stopped)
+        async with choosing(site, run, repair) as chooser:
+            choice = await chooser.choose()
+            if choice and not run.dry_run:
+                # The steps that the user takes abandon the data of all members.
+                affected = AffectedMembers(abandoned=frozenset(data))
+                if refusal := clearance_refusal(affected, chooser.clearance):
+                    raise refusal.error
+                raise await self.send_snapshot(choice, site, run)
+
+    def keep_old_data(self, choice: Choice, site: RebuildSite, report: RepairReport) -> None:
+        """Save on this machine the best copy of each history.
+
+        The user's steps rename or delete the data and the members, so no name on a host would last.
+        """
+        survivors, stamp = choice.survivors.usable, new_stamp()
+        snapshots = {survivor.name: Path(survivor.source.path) for survivor in survivors}
+        with volumes_locked(site.members) as state:
+            folder = state.root.absolute() / SET_ASIDE_FOLDER
+            named = (
+                replace(each, name=str(folder / f"{quote(each.member, safe='')}.{stamp}.db"))
+                for each in sides_of_survivors(survivors)
+            )
+            best = best_of_each_side(named)
+            for copy in best:
+                make_directory(folder)
+                keep_fetched(state, snapshots[copy.member], copy.name)
+            note_given_up(state, best, datetime.now(UTC))
+            close_given_up(state)
+        report.note_given_up(best)
+        manager = self.diagnosis.evidence.manager
+        stop = Remedy("On each host, after the restore:", manager.stop, "Then from here:")
+        report.way_to = lambda copy: replace(by_repair(copy), before=stop)
+
+    async def send_snapshot(
+        self, choice: Choice, site: RebuildSite, run: RepairRun
+    ) -> LeftUnhealthy:
+        """Send the snapshot to the host with the best data, and keep the old data here.
+
+        Return an error with the steps that restore it. Raise Refused if that host lacks the room.
+        """
+        new, left_out = choice.new, choice.left_out
+        member = self.hosts[next(iter(new.peer_urls))]
+        manager, host, file = member.manager, member.machine.name, new.snapshot
+        assert isinstance(manager, Embedded)
+        is_too_large = False
+        if isinstance(manager, K3s):  # its restore keeps the alarms and the revision
+            file = new.database
+            with writing(file):
+                write_raised_snapshot(new.snapshot, file, (), new.revision)
+            is_too_large = file.stat().st_size > quota_in(member.options)
+        # A restore renames the data directory first, so the file lies beside it.
+        folder, name = posixpath.dirname(member.data), f"etcdpilot-{run.id}.db"
+        beside = MemberData(member.machine.run, replace(locate_member(member), data=folder))
+        demand = RoomDemand(member.name, Filling.UPLOAD, file.stat().st_size)
+        request = RoomRequest(member.machine.run, locate_member(member), demand)
+        if refusals := await room_refusals([request], run.backup or ""):
+            raise refusals[0].error
+        self.keep_old_data(choice, site, run.report)
+        with file.open("rb") as content:
+            await beside.send(name, content)
+        await beside.run("writing to", PUBLISH, name)
+        run.report.changes.append(f"write {folder}/{name} on {host}")
+        quota = (
+            f"First raise `quota-backend-bytes`. {manager.options_place}" if is_too_large else ""
+        )
+        restore = manager.restore_of(f"{folder}/{name}", host, has_others=len(self.hosts) > 1)
+        stay_off = ""
+        if left_out:
+            stay_off = (
+                f"{listed(left_out)} must stay off: the old data could form a second cluster."
+            )
+        steps = Remedy(quota, restore, stay_off)
+        what = "The snapshot is ready, but not restored. If a member starts before that, build it again."
+        return LeftUnhealthy(what, remedy=manager.with_caveat(steps))

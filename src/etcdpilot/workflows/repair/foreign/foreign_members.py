@@ -1,0 +1,576 @@
+"""Repairs members that somebody else runs, in their own files or through etcd's API.
+
+Only another release and new certificates need an adoption.
+"""
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from dataclasses import replace
+from functools import partial
+
+from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
+from etcdpilot.diagnosing.faults.matched_members import MatchedMember, matched_members
+from etcdpilot.diagnosing.wording.option_edits import target_of
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import (
+    CERTIFICATE_NOT_LOADED,
+    NO_LEADER,
+    NO_LOGIN,
+    NO_QUORUM,
+    STUCK_LEARNER,
+    TLS_PREFIX,
+    UNKNOWN_CRASH,
+)
+from etcdpilot.model.edits import (
+    AccessEdit,
+    BinaryEdit,
+    MemberEdit,
+    Rejoin,
+    ServiceEdit,
+    SetAside,
+)
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.commits import may_delay_commits
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.facts import Ailment, AilmentKind, Fix
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import REPAIR, ManualTask, Means, NextStep, Repair
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
+from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.leaderless import is_leaderless_minority
+from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.workflows.change.execute import execute_external
+from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.context.external import open_endpoints
+from etcdpilot.workflows.members.in_place import (
+    change_for,
+    correct_in_place,
+    open_installed,
+    unfinished_edits,
+)
+from etcdpilot.workflows.repair.adoption import (
+    MORE_ACCESS,
+    adopt,
+    by_adoption,
+    needs_cluster_file,
+    starts_after_adoption,
+)
+from etcdpilot.workflows.repair.foreign.foreign_certificates import MemberLeaf, unusable_leaves
+from etcdpilot.workflows.repair.foreign.foreign_edits import (
+    edits_before_start,
+    is_rejoin,
+    is_start,
+    repairs_in_place,
+    without_joining_options,
+)
+from etcdpilot.workflows.repair.foreign.foreign_symptoms import foreign_symptoms, name_of
+from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.own_changes import disarming
+from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
+from etcdpilot.workflows.repair.space import ways_to_free_space
+from etcdpilot.workflows.repair.symptoms import (
+    FULL,
+    INTERRUPTED,
+    cause_of,
+    denials_in,
+)
+
+OF_CERTIFICATES = (
+    TLS_PREFIX,
+    NO_QUORUM,
+    NO_LEADER,
+    CERTIFICATE_NOT_LOADED,
+)  # also members without a leader
+WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
+WITH_LOGIN = Remedy(
+    "It needs a login to see the cluster:", Command("repair --user root", again=True)
+)
+THROUGH_API = "Repair it through etcd's API"
+OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
+
+
+class ForeignMembers:
+    """Is the `RepairPlatform` for bare endpoints, and the base of all without a cluster file."""
+
+    machine = "host"
+
+    def __init__(self, cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
+        """Sort the findings by whether edits can cure them, and collect the cluster's symptoms."""
+        self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
+        config, evidence = cluster.config, diagnosis.evidence
+        self.members = matched_members(evidence)
+        notable = (
+            finding
+            for finding in diagnosis.findings
+            if finding.severity.is_bad or finding.rule == STUCK_LEARNER
+        )
+        self.curable = [each for each in notable if not each.denies]
+        self.faults = [*self.curable, *denials_in(diagnosis)]
+        self.strangers: Sequence[DataCopy] = ()
+        self.unfinished = unfinished_edits(config)
+        may_use_hosts = bool(config.installed) and evidence.manager.allows_repair
+        self.has_hosts = may_use_hosts and not is_ours(config)
+        self.has_files = self.has_hosts and not any(member.engine for member in config.installed)
+        cures = (without_joining_options(finding, config.installed) for finding in self.curable)
+        self.editable = [each for each in cures if self.can_make(each.facts.edits)]
+        self.leaves = self.unusable_certificates()
+        symptoms = foreign_symptoms(diagnosis, self.members, attempts)
+        self.symptoms = replace(
+            symptoms,
+            is_expired=symptoms.is_expired or bool(self.leaves and cluster.ca_key),
+            mistaken=self.mistaken_members(),
+            has_start_to_try=any(map(is_start, self.editable)),
+        )
+
+    @property
+    def picture(self) -> Picture:
+        """Return the state of the cluster, as the classifier sums it up for the rule table."""
+        return classify(self.symptoms)
+
+    def go_back(self) -> None:
+        """Count all present data as given up, so that the next move rebuilds from a kept copy."""
+        findings = (GOING_BACK, *self.diagnosis.findings)
+        self.diagnosis = replace(self.diagnosis, findings=findings)
+        self.faults = [GOING_BACK, *self.faults]
+        self.symptoms = replace(self.symptoms, is_given_up=True)
+
+    def unusable_certificates(self) -> list[MemberLeaf]:
+        """Return the members' unusable certificates, if a finding suggests that TLS is at fault.
+
+        Return none if their files cannot be edited, or their manager issues them.
+        """
+        evidence = self.diagnosis.evidence
+        is_suspected = any(finding.rule.startswith(OF_CERTIFICATES) for finding in self.curable)
+        if not (is_suspected and self.has_files) or evidence.manager.owns_members:
+            return []
+        return unusable_leaves(evidence.installed, evidence.now)
+
+    def can_make(self, edits: Sequence[MemberEdit]) -> bool:
+        """Tell whether there are edits, and etcdpilot can make them all on these members' hosts.
+
+        It needs access to the hosts, and edits no member that only a person can start. In
+        containers, it only corrects permissions, starts members and sets data aside: the user
+        changes the options.
+        """
+        keeps_options = all(isinstance(edit, AccessEdit | ServiceEdit | SetAside) for edit in edits)
+        unmanaged = [
+            member for member in self.cluster.config.installed if not member.manager.can_start
+        ]
+        for edit in edits:
+            if any(edit.target.is_for(member) for member in unmanaged):
+                return False
+        return bool(edits) and (self.has_files or (self.has_hosts and keeps_options))
+
+    def mistakes(self) -> list[Finding]:
+        """Return the findings that an edit of a member's files corrects, and etcdpilot can make.
+
+        Starts and rejoins are other moves. The findings of a member that must certainly rejoin are
+        left out until this run has let it rejoin.
+        """
+        rejoins = (
+            finding
+            for finding in self.editable
+            if is_rejoin(finding) and not finding.facts.is_guess
+        )
+        waiting = {each.where for each in rejoins} - self.attempts.treated(Cure.REJOIN)
+        return [
+            finding
+            for finding in self.editable
+            if not (is_start(finding) or is_rejoin(finding) or finding.where in waiting)
+        ]
+
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
+        cause = cause_of(self.diagnosis, move)
+        members = [member for member in self.members if member.name in move.members]
+        match move.cure:
+            case Cure.CORRECT:
+                yield from self.corrections(move.members)
+            case Cure.START:
+                yield from repairs_in_place(self.starts(members))
+                if starts_after_adoption(members, self.diagnosis):
+                    yield from self.adoption_if_possible(cause)
+            case Cure.REJOIN | Cure.REMOVE if members:
+                yield from self.rejoin_or_removal(cause, move.cure, members[0], picture)
+            case Cure.REPLACE_HOST:
+                yield Repair.by(cause, Command("member remove {}", move.members[0]))
+            case Cure.PROMOTE:  # a new learner may be somebody's work in progress
+                yield from self.cures_by_api(AilmentKind.READY_LEARNER)
+            case Cure.FREE_SPACE:
+                yield from ways_to_free_space(cause, self.diagnosis.evidence)
+            case Cure.DISARM:
+                yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
+            case Cure.RENEW:
+                yield from self.renewals(cause)
+            case Cure.MEND:
+                yield from self.other_cures()
+            case Cure.CALL_PERSON:
+                yield self.task(next(iter(self.faults), INTERRUPTED))
+
+    def mistaken_members(self) -> tuple[str, ...]:
+        """Name the members with a known or unfinished correction, or with an outdated peer URL."""
+        edits = list(self.unfinished)
+        for mistake in self.mistakes():
+            edits += mistake.facts.edits
+        names = [name_of(edit.target, self.members) for edit in edits]
+        names += (each.member for _, each in self.ailments(AilmentKind.OLD_PEER_URL))
+        return tuple(dict.fromkeys(names))
+
+    def corrections(self, names: tuple[str, ...]) -> Iterator[NextStep]:
+        """Yield the repairs that correct the files or peer URLs of only these members.
+
+        Unfinished edits come first. The corrections also start those of these members that are
+        down.
+        """
+
+        def is_allowed(edits: Sequence[MemberEdit]) -> bool:
+            """Tell whether all these edits concern members that the rule table has named."""
+            return all(name_of(edit.target, self.members) in names for edit in edits)
+
+        if self.unfinished and is_allowed(self.unfinished):  # they come before any other edit
+            attempted = (repair for *_, repair in self.attempts.made)
+            causes = (repair.cause for repair in attempted if repair.move.cure is Cure.SET_ASIDE)
+            cause = next(causes, INTERRUPTED)
+            yield Repair.by_edits(cause, "Finish the corrections", self.unfinished)
+        stopped = (
+            finding for finding in self.editable if is_start(finding) and not finding.facts.is_guess
+        )
+        stopped = (finding for finding in stopped if finding.where in names)
+        yield from repairs_in_place(
+            each for each in (*self.mistakes(), *stopped) if is_allowed(each.facts.edits)
+        )
+        for fault, ailment in self.ailments(AilmentKind.OLD_PEER_URL):
+            if ailment.member in names:
+                yield Repair.by(fault, ailment.command, THROUGH_API)
+
+    def starts(self, members: Iterable[MatchedMember]) -> Iterator[Finding]:
+        """Yield the findings whose edits start these members.
+
+        Beside a quorum, a crash without a known cause gets one more start before its rejoin.
+        """
+        for member in members:
+            yield from (
+                finding
+                for finding in self.editable
+                if is_start(finding) and finding.facts.about(member.installed).edits
+            )
+            crashes = (
+                each
+                for each in self.faults
+                if (each.rule, each.where) == (UNKNOWN_CRASH, member.name)
+            )
+            edits = service_edits(member.failed) if member.failed else []
+            if self.picture.has_quorum and self.can_make(edits):
+                yield from (finding.with_fix(Fix(*edits)) for finding in crashes)
+
+    def rejoin_or_removal(
+        self, cause: Finding, cure: Cure, matched: MatchedMember, picture: Picture
+    ) -> Iterator[NextStep]:
+        """Yield the repair that lets this member rejoin, or for the cure REMOVE only removes it.
+
+        Yield nothing if a start may still help, its files cannot be edited, only its manager or a
+        person can bring it back, or too many members have given-up data. A member that is no voter
+        may have been removed on purpose: unless this run has removed it or given up its data, it
+        gets only the edits of a finding that rules its data out.
+        """
+        member = picture.member(matched.name)
+        own = [finding for finding in self.editable if finding.facts.about(matched.installed).edits]
+        is_decided = member.data is Data.GIVEN_UP or matched.name in self.attempts.treated(
+            Cure.REMOVE
+        )
+        if member.may_have_data and member.service is not ServiceState.FAILS and not is_decided:
+            return  # no start has shown that its data is at fault
+        if not (self.has_files and matched.installed) or is_split_widely(picture):
+            return
+        if matched.installed.manager.owns_members or not matched.installed.manager.can_start:
+            return  # only its manager adds a member, or only a person starts it
+        if cure is Cure.REMOVE:
+            entry = matched.failed.entry if matched.failed else None
+            name = f"{entry.id:x}" if entry and not entry.name else matched.name
+            remedy = Remedy(f"Remove {matched.name}, and let it rejoin later:", REPAIR)
+            yield Repair(cause, remedy, Command("member remove {}", name))
+        elif is_decided or member.seat is Seat.VOTER:
+            edits = self.edits_before_rejoin(matched.installed)
+            edits.append(Rejoin(target_of(matched.installed)))
+            yield Repair.by_edits(cause, f"Let {matched.name} rejoin", edits)
+        elif any(each.facts.rules_out_data for each in own):  # it may have been removed on purpose
+            yield from repairs_in_place(own)
+
+    def edits_before_rejoin(self, member: InstalledMember) -> list[MemberEdit]:
+        """Return the corrections that a rejoin makes too: all that are no guess."""
+        edits: list[MemberEdit] = []
+        for finding in self.editable:
+            if not finding.facts.is_guess:
+                edits += finding.facts.about(member).edits
+        return [*edits, *edits_before_start(member)]
+
+    def renewals(self, cause: Finding) -> Iterator[Repair]:
+        """Yield the repairs for unusable certificates: issuing them again, and then an adoption.
+
+        The first needs --ca-key. It is left out if a quorum lives on connections from before an
+        expiry and several members are affected, because none can restart alone. The adoption is
+        offered only if the dates of certificates block connections.
+        """
+        has_expired = any(map(is_blocking, self.faults))
+        names = tuple(dict.fromkeys(leaf.member.name for leaf in self.leaves))
+        must_all_stop = has_expired and self.picture.has_quorum and len(names) > 1
+        if names and self.cluster.ca_key and not must_all_stop:
+            yield Repair(cause, Remedy(f"Issue certificates for {listed(names)}:", REPAIR))
+        if has_expired:
+            yield from self.adoption_if_possible(cause)
+
+    def other_cures(self) -> Iterator[NextStep]:
+        """Yield the repairs that apply when all members work: defragment, free space, or adopt.
+
+        An adoption is for faults that need another release or new certificates.
+        """
+        yield from self.cures_by_api(AilmentKind.FRAGMENTED)
+        for fault in self.curable:
+            if fault.rule in FULL:
+                yield from ways_to_free_space(fault, self.diagnosis.evidence)
+            elif needs_cluster_file(fault):
+                yield from self.adoption_if_possible(fault)
+
+    def ailments(self, kind: AilmentKind) -> Iterator[tuple[Finding, Ailment]]:
+        """Yield each finding with an ailment of this kind, if a quorum is there to cure it."""
+        for fault in self.curable:
+            ailment = fault.facts.ailment
+            if ailment and ailment.kind is kind and self.diagnosis.quorum.holds:
+                yield fault, ailment
+
+    def cures_by_api(self, kind: AilmentKind) -> Iterator[Repair]:
+        """Yield a repair through etcd's API for each ailment of this kind, if there is a quorum."""
+        for fault, ailment in self.ailments(kind):
+            yield Repair.by(fault, ailment.command, THROUGH_API)
+
+    def adoption_if_possible(self, cause: Finding) -> list[Repair]:
+        """Return the repair that adopts the cluster, or none if its files cannot be edited."""
+        has_logins = any(member.host for member in self.diagnosis.evidence.installed)
+        return [by_adoption(cause, has_logins=has_logins)] if self.has_files else []
+
+    def places_new_hosts(self, move: Move) -> bool:
+        """Tell whether the members that this move gives up can then get the hosts of --new-host."""
+        return False
+
+    def task(self, fault: Finding) -> ManualTask:
+        """Return the task for a fault that `repair` cannot cure: to follow its finding.
+
+        It also names unread logs, and what would let `repair` do more: --ca-key for unusable
+        certificates, access to the other hosts, or the cluster file of members that etcdpilot runs.
+        """
+        config, diagnosis = self.cluster.config, self.diagnosis
+        lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
+        access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
+        follow = f"Follow the finding {fault.rule} of {fault.subject}."
+        if fault == GOING_BACK:
+            follow = "Going back must stop and start all members, and their data must survive that."
+        files = ", ".join(f"{leaf.path('cert-file')} of {leaf.member.name}" for leaf in self.leaves)
+        unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
+        signing = unusable if self.leaves and not self.cluster.ca_key else None
+        unread = (
+            f"The log of {start.location.name} was not checked: {start.log.why}."
+            for start in diagnosis.evidence.starts
+            if isinstance(start.log, Unknown)
+        )
+        next_try = OWN_FILE if is_ours(config) else access
+        if fault.rule == NO_LOGIN and not config.user:
+            next_try = WITH_LOGIN
+        return ManualTask(fault, Remedy(follow, *unread, signing, next_try))
+
+    def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
+        """Return the edits of members that a repair makes.
+
+        For a renewal, issue the certificates now. They differ each time, so the repair that issues
+        them does not hold them.
+        """
+        if repair.move.cure is Cure.RENEW:
+            return [
+                leaf.reissued(self.cluster.ca_key, self.diagnosis.evidence.now)
+                for leaf in self.leaves
+            ]
+        return repair.member_edits
+
+    @property
+    def answering(self) -> tuple[str, ...]:
+        """Name the members that have answered the diagnosis."""
+        return tuple(copy.name for copy in answering_copies(self.diagnosis.evidence))
+
+    @property
+    def may_be_killed(self) -> bool:
+        """Tell whether members may be killed in place of a clean stop, because none has a leader.
+
+        A clean stop would only wait for requests that cannot succeed. That takes seconds, or
+        minutes if peers are unplugged. A member that delays its commits is never killed.
+        """
+        for member in self.diagnosis.evidence.installed:
+            if may_delay_commits(member.options) or may_delay_commits(member.seen.running or {}):
+                return False
+        has_leader = any(copy.leader for copy in answering_copies(self.diagnosis.evidence))
+        return not (self.diagnosis.quorum.holds or has_leader)
+
+    @property
+    def peer_urls_of_strangers(self) -> frozenset[str]:
+        """Return the peer URLs of unrelated clusters. What listens there is not a member."""
+        urls: set[str] = set()
+        for stranger in self.strangers:
+            for member in stranger.members:
+                urls.update(member.peer_urls)
+        return frozenset(urls)
+
+    def site(
+        self,
+        members: Mapping[str, MemberData],
+        supervisor: MemberSupervisor,
+        rules: Rules,
+        run: RepairRun,
+    ) -> RebuildSite:
+        """Describe these members for a rebuild in place, with what the diagnosis has seen."""
+        config, evidence = self.cluster.config, self.diagnosis.evidence
+        # Without a leader nobody can log in, so a member that runs may show only its metrics.
+        awake = (each.name for each in evidence.members if isinstance(each.metrics, Known))
+        return RebuildSite(
+            members,
+            supervisor,
+            rules,
+            partial(self.needs_rebuild, run),
+            evidence,
+            config,
+            installed={each.name: each for each in config.installed if each.name in members},
+            examined=evidence.starts,
+            running=(*self.answering, *awake),
+            foreign_urls=self.peer_urls_of_strangers,
+        )
+
+    async def needs_rebuild(self, run: RepairRun, _survivors: object) -> bool:
+        """Tell whether a planned rebuild is still needed: False only if the lost quorum is back.
+
+        It asks the members again, and tells the user if so. A rebuild that was chosen despite a
+        quorum, or that goes back to a kept copy, is always needed. So is one whose check fails.
+        """
+        if self.diagnosis.quorum.holds or must_go_back(run):
+            return True
+        with suppress(EtcdpilotError):
+            async with open_endpoints(self.cluster.config) as connection:
+                if await is_leaderless_minority(connection, self.diagnosis.quorum.voters):
+                    return True
+                members = (await look_at_members(connection, effort=Effort.NONE)).members
+                foreign = {stranger.url for stranger in self.strangers}
+                if any(
+                    isinstance(member.read, Known) and member.url not in foreign
+                    for member in members
+                ):
+                    run.user.tell("The cluster has a quorum again, so it is not rebuilt.")
+                    return False
+        return True
+
+    async def would_help(self, repair: Repair) -> bool:
+        """Tell whether a trial plan of the repair has steps. Raises the refusal of that plan.
+
+        A repair that cannot be planned beforehand counts as helpful.
+        """
+        if repair.means is not Means.PLAN:
+            return True
+        edits = self.edits_of(repair)
+        async with open_repair(repair, edits) as change:
+            plan = await self.preview(change, edits, is_trial=True)
+        require_no_refusals(plan)
+        return bool(plan.steps)
+
+    async def preview(self, change: Change, edits: Sequence[MemberEdit], *, is_trial: bool) -> Plan:
+        """Return the plan of a change without carrying it out. With `edits`, open the hosts too."""
+        config = self.cluster.config
+        opened = open_installed(config, edits) if edits else open_external(config)
+        async with opened as context:
+            return await plan_if_allowed(context, change, is_trial=is_trial)
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair: adopt the cluster, edit members in place, or change it through etcd's API.
+
+        A dry run only shows the plan.
+        """
+        if repair.means is Means.ADOPTION:
+            await adopt(self.diagnosis.evidence, next(iter(self.faults), repair.cause), run)
+            return
+        if repair.move.cure is Cure.RENEW:
+            for leaf in self.leaves:
+                run.user.tell(f"Issues {leaf.path('cert-file')} of {leaf.member.name} again.", "")
+        ends_outage = repair.move.cure is Cure.START and not self.picture.has_quorum
+        cluster, dialog = self.cluster, run.dialog(saves=not ends_outage)
+        edits = []
+        for edit in self.edits_of(repair):
+            if isinstance(edit, BinaryEdit):
+                edit = replace(edit, folder=run.adoption.etcd_dir)
+            edits.append(edit)
+        async with open_repair(repair, edits) as plain:
+            change = run.as_repair(plain, repair)
+            if run.dry_run:
+                dialog.show_plan(await self.preview(change, edits, is_trial=False))
+            elif edits:
+                await correct_in_place(cluster.config, edits, dialog, change)
+            else:
+                await execute_external(
+                    self.without_removed(), cluster.name, cluster.state, change, dialog
+                )
+
+    def without_removed(self) -> ClientConfig:
+        """Return the client's configuration without the endpoints of removed members.
+
+        A change tests all endpoints, and a member that rejoins later would fail that test. If no
+        endpoint would be left, all stay.
+        """
+        config = self.cluster.config
+        removed = (
+            member.installed
+            for member in self.members
+            if member.installed and member.seat is Seat.OUT
+        )
+        urls = {distinct_url(each, config.installed) for each in removed}
+        endpoints = tuple(each for each in config.endpoints if each not in urls)
+        return replace(config, endpoints=endpoints or config.endpoints)
+
+
+def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncContextManager[Change]:
+    """Provide the `Change` of a repair without a cluster file.
+
+    For the cure DISARM, it clears the alarm. Otherwise it is that of the repair's command, and
+    makes these `edits` if there is no command.
+    """
+    if repair.move.cure is Cure.DISARM:
+        return nullcontext(disarming())
+    if repair.command:
+        return open_change(repair.command, None)
+    return nullcontext(change_for(edits))
+
+
+def is_split_widely(picture: Picture) -> bool:
+    """Tell whether the chosen history has no more working members than those that are given up.
+
+    No rejoin is safe then: a member rejoins the cluster that most members serve.
+    """
+    given_up = picture.names(lambda member: member.data is Data.GIVEN_UP)
+    return bool(picture.kept) and len(given_up) >= len(picture.names(lambda member: member.is_well))
+
+
+def is_ours(config: ClientConfig) -> bool:
+    """Tell whether etcdpilot has installed one of these members, by its marker file on the host."""
+    for member in config.installed:
+        folders = {"/etc/etcd", *(posixpath.dirname(each.path) for each in member.files)}
+        if any("etcdpilot.json" in member.machine.names(each) for each in folders):
+            return True
+    return False

@@ -1,0 +1,180 @@
+"""Finds the platform and the next step for a cluster without a cluster file."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import chain
+
+from etcdpilot.diagnosing.database.histories import sides_of
+from etcdpilot.diagnosing.pods.pod_faults import chart_advice
+from etcdpilot.diagnosing.quota import way_to_larger_quota
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.code_names import (
+    DIFFERENT_DATA,
+    EPHEMERAL_DATA,
+    NO_LOGIN,
+    NO_PERSISTENT_VOLUME,
+    SPLIT_BRAIN,
+    WOULD_LOSE_WRITES,
+)
+from etcdpilot.model.next_step import ManualTask, Means, NextStep, Option, Question, Repair, Topic
+from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.histories import History
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s
+from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
+from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
+from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
+from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.services import ServiceMembers
+from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
+from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.lost_hosts import probed_external
+from etcdpilot.workflows.repair.next_step import answers_in, next_step
+from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, blocking_disk_fault
+
+UNKEPT_DATA = (EPHEMERAL_DATA, NO_PERSISTENT_VOLUME)
+VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}
+
+
+async def foreign_next_step(
+    cluster: ForeignCluster,
+    diagnosis: Diagnosis,
+    attempts: Attempts,
+    run: RepairRun | None = None,
+    *,
+    is_settled: bool = True,
+) -> tuple[RepairPlatform, NextStep | None]:
+    """Choose the `RepairPlatform` for a cluster without a cluster file, and find its next step.
+
+    The step is None if nothing needs a repair. `is_settled` says that no member is still starting
+    after a repair.
+    """
+    platform: VolumeMembers
+    goes_back = must_go_back(run)
+    if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
+        if chart.needs_reading:
+            cause = GOING_BACK if goes_back else next(iter(chart.faults), INTERRUPTED)
+            return chart, chart.repair_before_reading(cause)
+        platform = chart
+    elif volumes := volumes_of(cluster.config.installed):
+        platform = ContainerMembers(cluster, diagnosis, attempts)
+        await platform.complete_symptoms(volumes)
+    elif cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
+        embedded = EmbeddedMembers(cluster, diagnosis, attempts, run)
+        return embedded, await step_on(embedded)
+    else:
+        services = ServiceMembers(cluster, diagnosis, attempts)
+        await services.complete_symptoms(run)
+        if goes_back:
+            services.go_back()
+        step = services.with_other_hosts(await step_on(services))
+        return services, services.with_new_hosts(step)
+    if goes_back:
+        platform.go_back()
+    elif run is not None:
+        platform.honour_choice(run)
+    step = await step_on(platform)
+    if run is not None and isinstance(step, Question) and step.topic is Topic.HISTORY:
+        step = keeping_only_writes(step, sides_of(platform.diagnosis.evidence), run.options)
+    return platform, worded_for_volumes(step, platform)
+
+
+def keeping_only_writes(
+    question: Question, histories: Sequence[History], options: Sequence[Option]
+) -> NextStep:
+    """Return the rebuild that keeps the only history with writes, in place of the question.
+
+    The question stays if several or none have writes, the user names a member, or the answer is no
+    rebuild. The others may accept a write at any moment, and only their files show users and
+    leases. So only a rebuild may presume this choice: it reads all files, also after the members
+    have stopped. Its consent covers no write, so it asks as soon as it finds one.
+    """
+    written = [history for history in histories if has_writes(history)]
+    if len(written) != 1 or any(option[0] == "--member" for option in options):
+        return question
+    name = written[0][0].name
+    answer = question.answered_by([("--member", name)])
+    if answer is None or answer.move.cure is not Cure.REBUILD:
+        return question
+    return replace(answer, loses="", consent=replace(answer.consent, shown=(), is_presumed=True))
+
+
+def has_writes(history: History) -> bool:
+    """Tell whether any member of this history may have stored a write."""
+    return not all(copy.has_no_write for copy in history)
+
+
+def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextStep | None:
+    """Adapt a step to containers and charts.
+
+    A question about histories or a loss gets its own error code. A task gets advice on what only
+    the user changes: the quota, and the values of a chart. A repair stays as it is.
+    """
+    if isinstance(step, Question) and step.topic in VOLUME_CODES:
+        is_difference = step.cause.rule == DIFFERENT_DATA
+        return replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
+    if isinstance(step, ManualTask):
+        evidence, is_full = platform.diagnosis.evidence, step.cause.rule in FULL
+        is_measured = evidence.space is not None and evidence.space.choice is None
+        quota = way_to_larger_quota(evidence) if is_full and not is_measured else None
+        advice = chart_advice(evidence, is_full=is_full, bars_rejoin=platform.picture.bars_rejoin)
+        works = platform.picture.has_quorum and all(
+            member.works for member in platform.picture.members
+        )
+        is_only_risk = works and all(each.rule in UNKEPT_DATA for each in platform.faults)
+        state = "All members work, but their data is still at risk." if is_only_risk else ""
+        return replace(step, remedy=Remedy(state, step.remedy, quota, advice))
+    return step
+
+
+async def step_on(platform: ForeignMembers) -> NextStep | None:
+    """Return the platform's next repair, question or task, or None if it has no fault.
+
+    A member that runs without its disk becomes a task. So does a missing login, unless the repair
+    needs none, and a question without a repair among its answers. If all its repairs are adoptions,
+    the adoption is returned unasked. Before the question about a lost host, that host is probed.
+    """
+    if disk_fault := blocking_disk_fault(platform.diagnosis):
+        return ManualTask(disk_fault, Remedy(f"Follow the finding {disk_fault.rule}."))
+    if not (platform.faults or platform.unfinished or platform.picture.is_rebuilding):
+        return None
+    step = await next_step(platform, platform.attempts)
+    repairs = [each for each in answers_in(step) if isinstance(each, Repair)]
+    no_login = next((each for each in platform.faults if each.rule == NO_LOGIN), None)
+    if no_login and not (repairs and all(map(needs_no_login, repairs))):
+        causes = (
+            finding
+            for finding in platform.diagnosis.findings
+            if (finding.rule, finding.where) == no_login.cause
+        )
+        return platform.task(next(causes, no_login))  # the members may only hide their quorum
+    if not isinstance(step, Question):
+        return step
+    if not repairs:
+        return platform.task(step.cause)
+    if all(repair.means is Means.ADOPTION for repair in repairs):  # it is asked afterwards
+        return replace(by_adoption(step.cause), move=repairs[-1].move)
+    if step.topic is Topic.LOST_HOST:
+        wait, *others = step.answers
+        wait = replace(wait, remedy=Remedy(wait.remedy, MORE_ACCESS))
+        step = replace(step, answers=(wait, *others))
+        lost = set(chain.from_iterable(repair.move.members for repair in repairs))
+        silent = [member for member in platform.members if member.name in lost]
+        silent = [
+            member
+            for member in silent
+            if platform.peer_urls_of_strangers.isdisjoint(member.peer_urls)
+        ]
+        return await probed_external(step, silent, platform.diagnosis.evidence)
+    return step
+
+
+def needs_no_login(repair: Repair) -> bool:
+    """Tell whether a repair works without etcd's password, because it only touches the hosts.
+
+    Those are corrections and starts by edits, finishing a rebuild, and going back to a kept copy.
+    """
+    is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and bool(repair.edits)
+    return is_start or repair.move.cure is Cure.FINISH_REBUILD or repair.cause == GOING_BACK

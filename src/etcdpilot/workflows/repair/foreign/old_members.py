@@ -1,0 +1,103 @@
+"""Ends the members that are back with the data from before a rebuild in place.
+
+They may accept writes as long as they run. So they are first only stopped, and their data is set
+aside after the next look has compared it. From then on they cannot start, also not empty.
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from etcdpilot.diagnosing.wording.option_edits import target_of
+from etcdpilot.hosts.data_directory.member_data import MemberData, new_stamp
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import Rejoin
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.given_up import as_sides
+from etcdpilot.model.reports.histories import with_writes
+from etcdpilot.model.steps.step_facts import DataEffect
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.state.directory import LockedState
+from etcdpilot.state.given_up import note_given_up, note_place
+from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.repair.control_planes import ControlPlanes
+from etcdpilot.workflows.repair.file_steps import file_steps
+from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild.files import keep_deleted_files
+
+
+@dataclass
+class OldMembers:
+    """Stops the members that are back with the data from before a rebuild, and sets that data
+    aside.
+    """
+
+    supervisor: ServiceSupervisor  # of only these members
+    run: RepairRun
+    may_have_run: bool  # at the look that has compared their data
+    copies: Sequence[DataCopy]  # of that look
+    rejoining: Collection[str] = ()
+    stamp: str = field(default_factory=new_stamp)
+
+    async def carry_out(self, repair: Repair, state: LockedState) -> None:
+        """Stop the old members. Rename their data too, if none has run since it was compared."""
+        members, clearance = self.supervisor.members, self.clearance(repair.consent)
+        names, nodes = tuple(members), ControlPlanes(members.items())
+        stop = VolumeAction.STOP_NODES if nodes.names else VolumeAction.STOP
+        actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
+        with file_steps(self.run, state) as steps:
+            if not await steps.agree([ChangeVolumes(each, names) for each in actions], clearance):
+                return
+            async with steps.taking(stop):
+                if self.may_have_run:
+                    data = {
+                        n: MemberData(x.machine.run, locate_member(x)) for n, x in members.items()
+                    }
+                    await keep_deleted_files(data, self.run.report.kept)
+                await nodes.stop()
+                have_run = [await self.supervisor.stop(name) for name in names]
+            if self.may_have_run or any(have_run):
+                return  # the next round compares their data again
+            async with steps.taking(VolumeAction.RETIRE):
+                sides = as_sides(clearance.loss.others, is_of_kubernetes=bool(nodes.names))
+                note_given_up(state, sides, datetime.now(UTC))
+                for name in names:
+                    await self.set_aside(name, state)
+
+    def clearance(self, consent: Consent) -> Clearance:
+        """Return for the gate which later writes of the old members would be lost, and the consent.
+
+        Writes that the rebuild has not seen are given up only for a history that was named.
+        """
+        old = (copy for copy in with_writes(self.copies) if copy.name in self.supervisor.members)
+        later = tuple(each for each in old if not (each.is_settled or each.has_no_write))
+        is_chosen = all(consent.keeps and each.name not in consent.keeps for each in later)
+        return Clearance(DataEffect.ABANDONS, PlannedLoss(is_chosen, later), consent)
+
+    async def set_aside(self, name: str, state: LockedState) -> None:
+        """Rename one old member's data, and record where it is kept.
+
+        If the member is to rejoin, a record on its host says so, also after an interruption.
+        """
+        installed, report = self.supervisor.members[name], self.run.report
+        member = ForeignMember(installed)
+        place, target = locate_member(installed), target_of(installed)
+        url = distinct_url(installed, tuple(self.supervisor.members.values()))
+        edits = (Rejoin(target),)
+        correction = MemberCorrection(target, edits, self.stamp, place.data, place.wal, name, url)
+        await member.set_data_aside(correction)
+        kept = f"{place.data}/member.{self.stamp}"
+        report.kept.append((place.host, kept))
+        # A member of the new cluster may have its name.
+        holder = f"{place.name}@{place.host}" if place.host else place.name
+        note_place(state, place.name, kept, place.name if name in self.rejoining else holder)
+        if name in self.rejoining:
+            await member.begin(correction)
+        elif installed.manager.owns_members:
+            report.afterwards.append(installed.manager.after_removal(name))

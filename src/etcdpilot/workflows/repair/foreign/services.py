@@ -1,0 +1,393 @@
+"""Repairs the members that systemd, supervisord or the kubelet starts.
+
+A rebuild stops and starts them through that manager, and changes only their data. So whoever has
+installed them can run again afterwards.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import chain
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.database.histories import answering_copies
+from etcdpilot.diagnosing.wording.option_edits import target_of
+from etcdpilot.hosts.data_directory.member_data import STAGING, MemberData
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.code_names import DISK_FAULT, NO_LOGIN
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import ManualTask, Means, NextStep, Question, Repair
+from etcdpilot.model.repair_picture import Cure, Move, Picture, Seat
+from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.histories import strangers_among
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.rebuild_record import rebuild_record_of
+from etcdpilot.planning.repair.classifier import may_recover
+from etcdpilot.planning.repair.symptoms import (
+    ClusterSymptoms,
+    MemberSymptoms,
+    PlatformTraits,
+    ReturnedCluster,
+)
+from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.repair.adoption import adopt, by_adoption
+from etcdpilot.workflows.repair.control_planes import ControlPlanes
+from etcdpilot.workflows.repair.foreign.foreign_edits import edits_before_start
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.old_members import OldMembers
+from etcdpilot.workflows.repair.foreign.other_hosts import add_hosts, logins_for
+from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
+from etcdpilot.workflows.repair.foreign.without_manager import steps_around_data_dir
+from etcdpilot.workflows.repair.guesses import wording_of
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild.files import look
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import SERVICES, RebuildSite
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
+from etcdpilot.workflows.repair.volume_change import volumes_locked
+
+LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"
+
+
+class ServiceMembers(ForeignMembers):
+    """Is the `RepairPlatform` for members that systemd, supervisord or the kubelet starts."""
+
+    async def complete_symptoms(self, run: RepairRun | None) -> None:
+        """Prepare a possible rebuild, and add the symptoms that only the hosts show.
+
+        These are an interrupted rebuild, unrelated clusters, and old members that have returned.
+        """
+        installed = self.cluster.config.installed
+        self.founders = tuple(filter(self.joins_rebuild, installed)) or installed
+        self.data = {
+            member.name: MemberData(member.machine.run, locate_member(member))
+            for member in self.founders
+        }
+        self.new_hosts = run.new_hosts if run else []
+        self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
+        if not self.has_hosts:
+            return
+        has_started = self.attempts.has_made(Cure.START)
+        self.symptoms = replace(
+            self.symptoms,
+            traits=PlatformTraits(asks_about_hosts=True),
+            has_start_to_try=self.symptoms.has_start_to_try and not has_started,
+        )
+        unswapped = await self.note_rebuild()
+        if not (self.may_look_further or self.symptoms.has_quorum):
+            self.note_strangers()
+        if any(member.place not in unswapped for member in self.diagnosis.evidence.returned):
+            self.note_old_members()
+
+    def joins_rebuild(self, member: InstalledMember) -> bool:
+        """Tell whether a rebuild includes this member: it does unless etcd has removed it.
+
+        Such a member may have been meant to leave. If there are separate histories, it is included
+        too.
+        """
+        target = target_of(member)
+        own = (
+            each.failed
+            for each in self.members
+            if each.failed and target.is_for(each.failed.location)
+        )
+        faults = chain.from_iterable(failed.faults for failed in own)
+        was_removed = any(each.fault is StartFault.REMOVED for each in faults)
+        return not was_removed or bool(self.picture.histories)
+
+    async def note_rebuild(self) -> set[tuple[str, str]]:
+        """Note an interrupted rebuild, and return the places of the members that await its swap.
+
+        They have old data, but have not returned: the rebuild has read and blocked them.
+        """
+        if not any(STAGING in member.machine.names(member.data) for member in self.founders):
+            return set()
+        begun = {name: each for name, each in (await look(self.data)).items() if each.has_begun}
+        waiting = {name for name, each in begun.items() if not each.is_done}
+        self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=not waiting)
+        return {(member.host, member.where) for member in self.founders if member.name in waiting}
+
+    def note_strangers(self) -> None:
+        """Note unrelated clusters, and count members at their addresses as unreachable.
+
+        A member that was found on a host keeps its symptoms.
+        """
+        self.strangers = strangers_among(self.diagnosis.evidence.copies)
+        urls = self.peer_urls_of_strangers
+        gone = {
+            member.name
+            for member in self.members
+            if not member.installed and urls.intersection(member.peer_urls)
+        }
+        members = (
+            replace(member, works=False, is_unreachable=True) if member.name in gone else member
+            for member in self.symptoms.members
+        )
+        names = tuple(each.name for each in self.strangers)
+        self.symptoms = replace(self.symptoms, members=tuple(members), strangers=names)
+
+    def note_old_members(self) -> None:
+        """Replace the symptoms by those of a rebuilt cluster whose old members have returned.
+
+        They describe only the copies of the data, because the member list may be that of the old
+        cluster.
+        """
+        evidence = self.diagnosis.evidence
+        copies = evidence.copies or answering_copies(evidence)
+        present = [copy for copy in copies if copy.kind is not CopyKind.RETURNED]
+        members = [
+            MemberSymptoms(member.name, Seat.OUT, is_superseded=True)
+            for member in evidence.returned
+        ]
+        members += (
+            MemberSymptoms(each.name, Seat.VOTER, works=bool(each.leader)) for each in present
+        )
+        first = evidence.rebuilt.revision if evidence.rebuilt else 0
+        returned = ReturnedCluster(
+            runs=self.do_old_members_run,
+            serves=any(member.has_leader for member in evidence.returned),
+            is_new_one_used=any((each.revision or 0) > first for each in present),
+        )
+        self.symptoms = ClusterSymptoms(
+            tuple(members),
+            has_quorum=any(each.leader for each in present),
+            histories=self.picture.histories,
+            returned=returned,
+        )
+
+    @property
+    def do_old_members_run(self) -> bool:
+        """Tell whether a member runs with the data from before a rebuild."""
+        return any(
+            copy.runs and copy.kind is CopyKind.RETURNED for copy in self.diagnosis.evidence.copies
+        )
+
+    def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
+        """Replace a step by a try of the members' hosts that the user has not named.
+
+        That happens once in a run, and only without a quorum, during a rebuild, or with separate
+        histories or returned old members. A repair with a trial plan stays. So does a task if a
+        failed member here has a known cause, unless the members are split.
+        """
+        picture = self.picture
+        is_local = isinstance(step, Repair) and step.means is Means.PLAN
+        is_split = picture.histories or self.diagnosis.evidence.returned
+        concerns_all = is_split or picture.is_rebuilding or not picture.has_quorum
+        if step is None or is_local or not (concerns_all and self.may_look_further):
+            return step
+        is_stuck = isinstance(step, ManualTask) and not is_split
+        if is_stuck and any(member.failed and member.failed.faults for member in self.members):
+            return step  # its cause is here
+        if not self.unnamed_hosts():
+            return step
+        return Repair.through(Means.MORE_HOSTS, step.cause, LOOK_FURTHER)
+
+    def unnamed_hosts(self) -> list[str]:
+        """Return the SSH logins of the members' hosts that were not read, from their URLs."""
+        evidence = self.diagnosis.evidence
+        left_out = evidence.rebuilt.left_out if evidence.rebuilt else {}
+        urls = [
+            member.peer_urls for member in self.members if not member.installed and member.peer_urls
+        ]
+        urls += (
+            (left_out[member.name],)
+            for member in evidence.returned
+            if member.name in left_out and not member.place
+        )
+        return logins_for(urls, self.cluster.config)
+
+    def with_new_hosts(self, step: NextStep | None) -> NextStep | None:
+        """Return an adoption if no other repair is left, and left-out members are to get new hosts.
+
+        Only an adoption can install them. Otherwise return the step as it is.
+        """
+        if isinstance(step, Repair | Question):
+            return step
+        names = tuple(self.newcomers())
+        if not names:
+            return step
+        what = f"The cluster was rebuilt without {listed(names)}."
+        return by_adoption(Finding.error("CLU-002", CLUSTER, what))
+
+    def places_new_hosts(self, move: Move) -> bool:
+        """Tell whether an adoption can install the members that this rebuild leaves out."""
+        return move.cure is not Cure.REPLACE_HOST and self.diagnosis.evidence.manager.can_be_adopted
+
+    def newcomers(self) -> dict[str, str]:
+        """Map the members that a rebuild has left out to the hosts of --new-host, in name order.
+
+        The result is empty until all other members work, or if the cluster cannot be adopted.
+        """
+        is_ready = self.picture.has_quorum and all(
+            member.is_well for member in self.picture.members
+        )
+        if not (self.new_hosts and is_ready and self.diagnosis.evidence.manager.can_be_adopted):
+            return {}
+        missing: set[str] = set()
+        for record in filter(None, map(rebuild_record_of, self.founders)):
+            missing.update(record.left_out)
+        missing -= {member.name for member in self.members}
+        return dict(zip(sorted(missing), self.new_hosts, strict=False))
+
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs that could make this move.
+
+        Services add rebuilds, and ending old members.
+        """
+        cause = cause_of(self.diagnosis, move)
+        match move.cure:
+            case Cure.FINISH_REBUILD:
+                yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
+            case Cure.REBUILD if self.needs_adoption:
+                yield from self.adoption_if_possible(cause)
+            case Cure.REBUILD if self.has_hosts and not picture.is_rebuilding:
+                yield from self.obstacles(cause)
+                yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
+            case Cure.SET_ASIDE if len(self.old_members()) == len(move.members):
+                yield Repair.through(
+                    Means.DATA, cause, "Stop the old members, and rename their data"
+                )
+            case _:
+                yield from super().candidates_for(move, picture)
+
+    @property
+    def needs_adoption(self) -> bool:
+        """Tell whether the new cluster needs certificates that cannot be issued in place.
+
+        It needs new ones if their dates block connections, or moved members have unusable ones.
+        Issuing them in place takes --ca-key. Return False if the members' files cannot be edited.
+        """
+        has_moved = self.symptoms.has_moved
+        lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
+        can_issue = self.leaves and self.cluster.ca_key
+        return self.has_files and bool(lacks_certificates) and not can_issue
+
+    def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
+        """Yield the tasks that a person must settle before a rebuild stops any member.
+
+        They are for an unmounted disk, members that only a person starts, and each member that
+        cannot be rebuilt.
+        """
+        if any(start.unmounted for start in self.diagnosis.evidence.starts):
+            yield self.task(next((each for each in self.faults if each.rule == DISK_FAULT), cause))
+        if not all(member.manager.can_start for member in self.founders):
+            yield self.task(cause)
+        for member in self.founders:
+            if obstacle := why_not_rebuilt(member, self.founders):
+                what = f"{member.name} on {member.machine.name} cannot be rebuilt: {obstacle}"
+                yield ManualTask(cause, Remedy(what, "Then run this again."))
+
+    def task(self, fault: Finding) -> ManualTask:
+        """Return the task for a fault that `repair` cannot cure.
+
+        It gets the steps of a rebuild by hand if only a person starts members, and too few have
+        data for a quorum. It does not for separate histories, a missing login, or if a correction
+        may bring the quorum back.
+        """
+        picture, evidence = self.picture, self.diagnosis.evidence
+        is_unmanaged = any(not member.manager.can_start for member in evidence.installed)
+        has_other_cause = (
+            picture.histories or may_recover(picture, self.symptoms) or fault.rule == NO_LOGIN
+        )
+        task = super().task(fault)
+        read = {member.name for member in self.members if member.installed}
+        is_enough = picture.has_quorum or picture.has_majority(
+            lambda member: member.name in read and member.may_have_data
+        )
+        if is_enough or has_other_cause or not is_unmanaged:
+            return task
+        steps = steps_around_data_dir(self.members, evidence)
+        return replace(task, remedy=Remedy(task.remedy, steps))
+
+    def old_members(self) -> dict[str, InstalledMember]:
+        """Return the members from before a rebuild that can be stopped, by the names of their
+        copies.
+        """
+        installed = {
+            (member.host, member.where): member for member in self.cluster.config.installed
+        }
+        old = {}
+        for returned in self.diagnosis.evidence.returned:
+            member = installed.get(returned.place) if returned.place else None
+            if member and member.manager.can_start:
+                old[returned.name] = member
+        return old
+
+    async def would_help(self, repair: Repair) -> bool:
+        """Also refuse a removal if the later rejoin would restart a group of supervisord."""
+        for member in self.members:
+            if member.installed and member.name in repair.rejoining:
+                edits = self.edits_before_rejoin(member.installed)
+                await ForeignMember(member.installed).require_start_alone(edits)
+        return await super().would_help(repair)
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair: add hosts, adopt, end old members or rebuild.
+
+        The base class makes the rest.
+        """
+        config = self.cluster.config
+        if repair.means is Means.MORE_HOSTS:
+            return await add_hosts(self.unnamed_hosts(), config, run)
+        if repair.means is Means.ADOPTION and (newcomers := self.newcomers()):
+            return await adopt(self.diagnosis.evidence, repair.cause, run, newcomers.items())
+        if repair.means is not Means.DATA:
+            return await super().carry_out(repair, run)
+        with volumes_locked(self.data) as state:
+            if repair.move.cure is Cure.SET_ASIDE:
+                return await self.end_of_old_members(run).carry_out(repair, state)
+            await rebuild_in_place(await self.site_for(run), run, repair, state)
+        run.report.is_rebuilt_in_place |= bool(run.report.unverified)
+
+    async def site_for(self, run: RepairRun) -> RebuildSite:
+        """Describe these services for a rebuild, and announce removals of `force-new-cluster`."""
+        members, edits = {member.name: member for member in self.founders}, {}
+        for name, member in members.items():
+            await ForeignMember(member).require_start_alone(edits_before_start(member))
+            if needed := edits_before_start(member):
+                edits[name] = needed
+                run.user.tell(wording_of(needed), "")
+        supervisor = ServiceSupervisor(members, kills=self.may_be_killed)
+        site = self.site(self.data, supervisor, SERVICES, run)
+        nodes = ControlPlanes(members.items())
+        return replace(site, installed=members, control_planes=nodes, edits=edits)
+
+    def end_of_old_members(self, run: RepairRun) -> OldMembers:
+        """Prepare the change that stops the members from before a rebuild, and sets their data
+        aside.
+
+        They rejoin later, unless only their manager adds members, or others have their names now.
+        """
+        old, copies = self.old_members(), self.diagnosis.evidence.copies
+        taken: set[str] = set()
+        for copy in copies:
+            if copy.kind is CopyKind.MEMBER:
+                taken.update(entry.name for entry in copy.members)
+        rejoining = [
+            name
+            for name, member in old.items()
+            if member.name not in taken and not member.manager.owns_members
+        ]
+        return OldMembers(ServiceSupervisor(old), run, self.do_old_members_run, copies, rejoining)
+
+
+def why_not_rebuilt(member: InstalledMember, everyone: Sequence[InstalledMember]) -> str:
+    """Return why this member cannot take part in a rebuild and what to do, or an empty text."""
+    manager = member.manager
+    namesakes = [other for other in everyone if other.name == member.name and other is not member]
+    if namesakes:
+        hosts = tuple(other.machine.name for other in namesakes)
+        return f"the member on {listed(hosts)} has the same name. Give each its own `name`, or name one host only once."
+    if member.is_data_guessed or member.shares_data:
+        return f"its data directory is not certain. Give it its own `data-dir` in {member.where}."
+    if not manager.allows_repair:
+        return "its data may not survive a stop. Put it on a volume."
+    if isinstance(manager, Kubeadm) and manager.parked == Kubeadm.LOST:
+        return "its manifest is missing. Put it back as /etc/kubernetes/etcd.yaml."
+    if member.founds_cluster and not edits_before_start(member):
+        return "it would leave the new cluster. Remove its option `force-new-cluster`."
+    return ""

@@ -1,0 +1,1 @@
+"""Repairs the members of a cluster file."""

@@ -1,0 +1,352 @@
+"""Tries and carries out repairs of the local processes, units and pods of a cluster file."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import chain
+
+from etcdpilot.applying.ca_signer import require_signers
+from etcdpilot.diagnosing.faults.start_faults import failed_members
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.next_step import (
+    ACCEPT_LOSS,
+    REPAIR,
+    RESTORES,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+)
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
+from etcdpilot.model.steps.steps import EnableServices, StartMembers
+from etcdpilot.planning.commands.recover_quorum import quorum_refusals
+from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.planning.commands.space import Worth, is_worth_it
+from etcdpilot.planning.repair.cures import is_mild
+from etcdpilot.state.runs import runs
+from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.change.edited_file import read_and_edit
+from etcdpilot.workflows.change.execute import execute, preview
+from etcdpilot.workflows.change.interface import Change, CurrentFile
+from etcdpilot.workflows.change.open_operations import require_allowed
+from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
+from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.next_step import answers_in
+from etcdpilot.workflows.repair.own.backups import LATEST
+from etcdpilot.workflows.repair.own.goal import OnlyCure, RepairGoal
+from etcdpilot.workflows.repair.own.own_moves import OF_OTHER_COMMANDS, OwnMoves, damaged_members
+from etcdpilot.workflows.repair.own_changes import is_narrow, open_cure
+
+PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
+ANY_TOKEN = "trial"
+ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_hash=None)
+
+
+@dataclass
+class OwnMembers:
+    """Is the `RepairPlatform` for members that etcdpilot runs from a cluster file.
+
+    `context` is open only until the step is chosen. All trials share its observation.
+    """
+
+    goal: RepairGoal
+    context: ClusterContext
+    diagnosis: Diagnosis
+    inputs: PlanningInput
+    picture: Picture
+    own_moves: OwnMoves
+    machine: str
+
+    def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
+        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
+        return self.own_moves.candidates_for(move, picture)
+
+    def require_routes(self, move: Move) -> None:
+        """Raise an error if the move concerns running members that this machine has no route to.
+
+        A member that we cannot ask may well be healthy. A rebuild needs routes to all running
+        members. Any other move is checked only if all its members run.
+        """
+        running = {name for name, host in self.inputs.observed.reachable.items() if host.runs}
+        if move.cure is Cure.REBUILD:
+            self.context.hosts.routes.require(running)
+        elif running.issuperset(move.members):
+            self.context.hosts.routes.require(move.members)
+
+    def places_new_hosts(self, move: Move) -> bool:
+        """Return True: a member of a cluster file is installed wherever it moves."""
+        return True
+
+    async def would_help(self, repair: Repair) -> bool:
+        """Tell whether the repair has anything useful to do, by planning it without any change.
+
+        Raises the refusal of that plan. A rebuild, a new host and setting data aside help unless
+        refused. Other plans must have steps, and not only start members that are known to fail. For
+        work that other commands have left, the plan must also leave running members, the member
+        list and users alone.
+        """
+        self.require_routes(repair.move)
+        command = repair.command or REPAIR
+        if command.verb in RESTORES and repair.move.cure is Cure.REBUILD:
+            if not command.values_of("--member"):  # else only the copies of the data can tell
+                require_no_refusals(await self.plan_without_data(command))
+            return True
+        if command == Command("recover nospace") and self.has_failed_to_free_space():
+            return False
+        async with open_cure(repair, self.goal.cluster, self.inputs, self.picture) as change:
+            plan = await self.trial(self.limited(change, repair))
+        if command.placeholders:
+            require_signers(plan, self.context.wanted, self.context.state, has_new_host=True)
+        if repair.move.cure is Cure.MEND and repair.cause.rule in OF_OTHER_COMMANDS:
+            return bool(plan.steps) and is_mild(plan)
+        require_no_refusals(plan)
+        if repair.move.cure in (Cure.REPLACE_HOST, Cure.SET_ASIDE):
+            return True
+        is_for_start = repair.move.cure in (Cure.START, Cure.RENEW) and repair.move.members
+        return bool(plan.steps) and not (is_for_start and self.is_in_vain(plan, repair))
+
+    async def as_advice(self, step: NextStep) -> NextStep:
+        """Word a step for `doctor` and `status`, so that its command works as printed.
+
+        `repair` takes the place of a command that would do more than the move, or be refused.
+        """
+        if isinstance(step, Question):
+            answers = [await self.as_advice(answer) for answer in step.answers]
+            return replace(step, answers=tuple(answers_in(*answers)))
+        if isinstance(step, ManualTask) or await self.works_by_hand(step):
+            return step
+        command = Command(words=("repair", *chain.from_iterable(step.options)))
+        return replace(step, remedy=Remedy(step.label, command), command=command)
+
+    async def works_by_hand(self, repair: Repair) -> bool:
+        """Tell whether the repair's own command, typed by a user, would make just this move.
+
+        It would not if the cluster file has unapplied edits, or a history was chosen. Except for a
+        restore, unreachable hosts outside the member list must not block its lock. A start or a
+        change of the membership also needs a cluster without other damaged members or unfinished
+        changes. Then a trial plan decides; a command with a placeholder instead needs all other
+        members to work, and no alarm.
+        """
+        command, wanted, picture = repair.command or REPAIR, self.inputs.wanted, self.picture
+        if self.goal.left or command == REPAIR or repair.consent.keeps:
+            return False
+        if command.verb in RESTORES:
+            return True
+        absent = picture.names(
+            lambda member: member.host is not HostState.UP and member.seat is Seat.OUT
+        )
+        if absent and not command.placeholders:
+            return False  # they would count for its lock
+        if not is_narrow(repair):
+            return True
+        is_changing = wanted.former or wanted.before or self.inputs.recorded.rollout
+        if (
+            is_changing
+            or self.own_moves.operations
+            or damaged_members(picture, self.inputs) - set(repair.move.members)
+        ):
+            return False
+        if command.placeholders:
+            others = picture.names(lambda member: not member.works and member.seat is not Seat.OUT)
+            return set(others) <= set(repair.move.members) and not self.inputs.observed.etcd.alarms
+        with suppress(EtcdpilotError):
+            async with open_change(command, self.goal.cluster) as change:
+                return not (await self.trial(change)).refusals
+        return False
+
+    async def trial(self, change: Change) -> Plan:
+        """Return the first plan of a change, from this observation.
+
+        It writes nothing, and takes no lock.
+        """
+        state = self.context.state.draft()
+        context = replace(self.context, state=state, shared_look=self.inputs.observed)
+        context.left_hosts_asked = True
+        async with AsyncExitStack() as stack:
+            stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
+            file = await read_and_edit(self.goal.cluster.file, state, change)
+            hosts = {member.name: member.host for member in file.wanted_before.members}
+            if any(member.host != hosts.get(member.name) for member in file.wanted.members):
+                context = await stack.enter_async_context(open_cluster(file.wanted, state))
+            elif change.edit is not None:
+                edited = open_through(context.hosts, file.wanted, state, ())
+                context = await stack.enter_async_context(edited)
+            context.waived = change.waived
+            plan = await plan_if_allowed(context, change, is_trial=True)
+            require_signers(plan, context.wanted, state)
+        return plan
+
+    async def plan_without_data(self, command: Command) -> Plan:
+        """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
+        from etcdpilot.workflows.backup.restore_plans import staying_members
+
+        await require_allowed(self.context, command.verb)
+        inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
+        lost = command.values_of("--lost")
+        if command.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
+            for refusal in quorum_refusals(inputs, command.verb, lost):
+                raise refusal.error
+        ids = identity_of(staying_members(inputs.wanted, lost), ANY_TOKEN)
+        plan = restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
+        require_signers(plan, self.context.wanted, self.context.state)
+        return plan
+
+    def has_failed_to_free_space(self) -> bool:
+        """Tell whether the last command was a failed `recover nospace`, and nothing can be freed.
+
+        That means no member is worth defragmenting. Return False if this run has measured the
+        database.
+        """
+        if self.diagnosis.evidence.space:  # a measurement outranks the last run
+            return False
+        last = next(runs(self.context.state.root, 1), None)
+        has_room = any(
+            is_worth_it(answer, Worth()) for answer in self.inputs.observed.etcd.answers.values()
+        )
+        return bool(last and last.error and last.command == "recover nospace" and not has_room)
+
+    def is_in_vain(self, plan: Plan, repair: Repair) -> bool:
+        """Tell whether a plan only starts members that are known to fail, or to find no quorum.
+
+        A member that was killed, or crashed for no known reason, may start the next time. A plan
+        that also corrects something is not in vain if it is for the move's members alone, or begins
+        without a quorum.
+        """
+        steps = [planned.step for planned in plan.steps]
+        others = (step for step in steps if not isinstance(step, StartMembers))
+        corrects = not all(isinstance(step, EnableServices) for step in others)
+        if corrects and (is_narrow(repair) or not plan.start.quorum.holds):
+            return False
+        failed = failed_members(self.diagnosis.evidence)
+        failing = {
+            member.name
+            for member in failed
+            if member.faults and member.faults[0].fault not in PASSING
+        }
+        for start in (each for each in steps if isinstance(each, StartMembers)):
+            waiting = set() if plan.start.quorum.holds else set(start.running) - set(start.silent)
+            if not is_narrow(repair):  # `up` would only wait for them
+                waiting = set(start.running)
+            if set(start.members) - failing - waiting:
+                return not start.after(plan.start).quorum.holds
+        return True
+
+    def limited(self, change: Change, repair: Repair) -> Change:
+        """Restrict a change to this repair, so that it applies no other edit of the cluster file.
+
+        It gets the repair's own edits. Unreachable hosts without a member do not count for the
+        lock.
+        """
+        absent = self.picture.names(
+            lambda member: member.seat is Seat.OUT and member.host is not HostState.UP
+        )
+        moving = repair.move.members if repair.move.cure is Cure.REPLACE_HOST else ()
+        lost = change.lost if change.command in RESTORES else frozenset(absent).difference(moving)
+        edits = [edit for edit in repair.edits if isinstance(edit, SpecEdit)]
+        limit = OnlyCure(
+            self.goal.inseparable, Remedy(*edits, repair.command), repair.move, self.inputs
+        )
+        return replace(after_edits(change, edits), basis=self.goal.basis, limit=limit, lost=lost)
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Plan the repair under the lock, ask, and take its steps. A dry run only shows them."""
+        command, cluster = repair.command or REPAIR, self.goal.cluster
+        if repair.move.cure is Cure.FINISH_REBUILD and run.named and not run.backup:
+            from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
+
+            require_same_choice(self.context.state, run.named)
+        dialog = run.dialog(saves=command.verb not in RESTORES)
+        if run.dry_run and command.verb in RESTORES:
+            no_plan = "A dry run cannot list the steps, because planning them copies the data."
+            return run.user.tell(f"{str(repair.label).rstrip(':.')}.\n{no_plan}", "")
+        async with AsyncExitStack() as files:
+            files.enter_context(store_patience(waits=command.verb in RESTORES))
+            change = await self.change_for(repair, run, files)
+            change = run.as_repair(self.limited(change, repair), repair)
+            if run.dry_run:
+                return dialog.show_plan(await preview(cluster.file, cluster.state, change))
+            await execute(cluster.file, cluster.state, change, dialog)
+        if dialog.unhealthy and dialog.unhealthy.edits:
+            raise dialog.unhealthy
+        if command.verb in RESTORES:
+            self.report_restore(run)
+        return None
+
+    def report_restore(self, run: RepairRun) -> None:
+        """Show the finished restore, and note what is left: its v2 keys, and a new backup."""
+        from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.state.lost_site import backup_task
+
+        cluster = self.goal.cluster
+        run.user.show_restored(cluster)
+        completed = restore.completed_restore(cluster.state)
+        if completed:
+            run.report.note_restore(completed.cluster_id)
+        if completed and completed.v2_before:
+            importing = Command("kv import {} --api v2", completed.v2_before)
+            run.report.afterwards.append(Remedy("To write back the v2 keys:", importing))
+        if saving := backup_task(cluster):
+            run.report.afterwards.append(saving)
+
+    async def change_for(self, repair: Repair, run: RepairRun, files: AsyncExitStack) -> Change:
+        """Return the `Change` that makes a repair: a recovery, a restore, or any other cure.
+
+        Backups and temporary files that it needs stay open in `files`.
+        """
+        command, cluster = repair.command or REPAIR, self.goal.cluster
+        if command.verb not in RECOVERIES and command.words[:2] != LATEST:
+            cure = open_cure(repair, cluster, self.inputs, self.picture)
+            return await files.enter_async_context(cure)
+        from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.backup.recovery import QuorumRecovery, recovery_change
+        from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+
+        lost, backup = command.values_of("--lost"), None
+        if run.backup:
+            backup = await files.enter_async_context(run.user.open_backup(run.backup))
+        if command.verb in RECOVERIES:
+            # An answer on a terminal covers only the loss that its question has shown.
+            shown = None if ACCEPT_LOSS in run.options else repair.shown_loss
+            accepts = ACCEPT_LOSS in run.options or shown is not None
+            options = RestoreOptions(command.verb, lost, False, accepts, shown)
+            member = next(iter(command.values_of("--member")), None)
+            shows = partial(run.user.tell, mark="… "), run.user.show_copies
+            recovery = QuorumRecovery(options, member, *shows, backup, repair.consent)
+            return files.enter_context(recovery_change(cluster, recovery))
+        if backup is None:
+            return restore.BestBackupRestore(None, RestoreOptions(lost=lost), files=files).change
+        from etcdpilot.workflows.context.kept_copies import is_kept
+
+        has_any_id = is_kept(backup.name, cluster.state)
+        terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
+        file = restore.SnapshotFile(backup.path, backup.name, terms, backup.is_temporary)
+        return restore.restoring(cluster.state, file, RestoreOptions(lost=lost))
+
+
+def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:
+    """Return a change that makes these edits of the cluster file before its own."""
+
+    async def edit(file: CurrentFile) -> str:
+        """Return the text of the cluster file after these edits, and then the change's own."""
+        from etcdpilot.clusterfile.edit import with_edit
+
+        text = file.text
+        for spec_edit in edits:
+            text = with_edit(text, spec_edit, file.place)
+        if change.edit is None:
+            return text
+        wanted, _ = interpret(text, file.path)
+        return await change.edit(replace(file, text=text, wanted=wanted))
+
+    return replace(change, edit=edit) if edits else change

@@ -1,0 +1,54 @@
+"""A diagnosis has one next action, and manual steps only where `repair` cannot act."""
+
+from etcdpilot.console.findings.status import left_to_do, next_step_text, notes_text
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import (
+    REPAIR,
+    ManualTask,
+    Question,
+    Repair,
+    Topic,
+    ending_with_repair,
+)
+from etcdpilot.model.spec.managers import Kubeadm, Manager
+
+START = ServiceEdit(EditTarget("a", "10.0.0.1", "etcd.service"), "etcd.service")
+RECIPE = Remedy("Keep its data.", "Stop it:", Command.shell("systemctl stop etcd"), START)
+DOWN = Finding.error("CLU-004", "a", "The member is down.", "", RECIPE)
+IN_PLACE = Repair(DOWN, Remedy("Correct it:", REPAIR, edits=[START]))
+
+
+def test_a_finding_that_repair_cures_keeps_only_its_caution():
+    assert left_to_do(DOWN, IN_PLACE, Manager()) == "Keep its data."
+
+
+def test_the_line_to_change_stays():
+    edit = FileEdit(START.target, "/etc/default/etcd", "ETCD_NAME=b\n", "ETCD_NAME=a\n")
+    wrong = Finding.error("CLU-070", "a", "", "", Remedy(edit, START))
+    step = Repair(DOWN, Remedy("Correct it:", REPAIR, edits=[edit, START]))
+    assert left_to_do(wrong, step, Manager()) == edit.wording
+
+
+def test_a_finding_keeps_its_steps_if_they_are_left_to_a_person():
+    assert left_to_do(DOWN, ManualTask(DOWN, RECIPE), Manager()) == RECIPE
+    assert left_to_do(DOWN, IN_PLACE, Kubeadm()) == RECIPE
+    clock = Finding.error("HOST-001", "b", "", "", "Run: " + Command.shell("timedatectl"))
+    assert left_to_do(clock, IN_PLACE, Manager()) == clock.remedy
+
+
+def test_a_question_shows_the_answer_that_only_a_person_can_carry_out():
+    boot = ManualTask(DOWN, Remedy("No: start it."))
+    answers = (boot, Repair.by(DOWN, Command("member remove a")))
+    question = Question(DOWN, Topic.LOST_HOST, "Is its host gone?", answers)
+    note = " ".join(notes_text(question).split())
+    assert note == "Note: `repair` will ask: Is its host gone? No: start it."
+    assert next_step_text(question).endswith("etcdpilot repair")
+
+
+def test_repair_is_said_to_replace_only_the_commands_that_it_would_run():
+    step = Repair.by(DOWN, Command("member replace a"))
+    assert "replaces the commands above" in str(ending_with_repair(step.remedy, step))
+    saving_first = Remedy(Command("backup save"), step.remedy)
+    assert "replaces" not in str(ending_with_repair(saving_first, step))

@@ -1,0 +1,246 @@
+"""Each guard of a rebuild holds on each platform, or the table says why it does not apply there."""
+
+import os
+import shutil
+from contextlib import nullcontext, suppress
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, BLOCKER
+from etcdpilot.libs.snapshot.writer import write_snapshot
+from etcdpilot.model.errors import Busy, LeftUnhealthy, LockLost, Refused, StalePlanError
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
+from etcdpilot.model.state.observation import Process
+from etcdpilot.model.state.rebuild_record import rebuild_record_of
+from etcdpilot.workflows.backup import survivors
+from etcdpilot.workflows.repair.rebuild import clients, site
+from tests.unit.workflows.repair.rebuild_platforms import (
+    CHART,
+    CONTAINERS,
+    DIRECTORY,
+    EMBEDDED,
+    PLATFORMS,
+    SERVICES,
+    WRITES,
+    BrokenSite,
+)
+from tests.unit.workflows.repair.runs import asked
+from tests.unit.workflows.stopped_members import request
+
+ALL_OPTIONS = "--rebuild --accept-data-loss --lost new"
+NEW_RUNS = LostMemberProbes({"new": ("h1", "http://new:2380")})
+
+
+async def is_refused(broken, error, match=None, options=ALL_OPTIONS):
+    """Require the error, that the data is as before, and that whoever was stopped runs again."""
+    before = broken.files()
+    with pytest.raises(error, match=match):
+        await broken.rebuild(options)
+    stopped = {note[5:] for note in broken.notes if note.startswith("stop")}
+    assert broken.files() == before
+    assert stopped == {note[6:] for note in broken.notes if note.startswith("start")}
+
+
+async def consent(broken):
+    await is_refused(broken, Refused, options="")
+    assert "--rebuild" in asked(broken.run)[0]
+
+
+async def consent_of_directory(broken):
+    broken.database().write_bytes(b"")
+    await consent(broken)
+
+
+async def dry_run(broken):
+    before = broken.files()
+    with suppress(LeftUnhealthy):
+        await broken.rebuild(dry_run=True)
+    assert "will be rebuilt" in broken.told
+    assert broken.files() == before and not any("stop" in note for note in broken.notes)
+
+
+async def newer_release(broken):
+    broken.backup = broken.folder / "backup"
+    empty = b"alarm auth authRoles authUsers key lease members members_removed meta".split()
+    version = {b"cluster": [(b"clusterVersion", b"3.7.0")]}
+    write_snapshot(broken.backup, dict.fromkeys(empty, ()) | version)
+    await is_refused(broken, Refused, "written by etcd 3.7, but the members have 3.5")
+
+
+async def peer_urls(broken):
+    for old, new in (("old", "one"), ("new", "other")):
+        (broken.folder / old).rename(broken.folder / new)
+    broken.names = ("one", "other")
+    broken.options = {"initial-advertise-peer-urls": "http://localhost:2380"}
+    await is_refused(broken, Refused, "would not reach")
+
+
+async def quota(broken):
+    broken.options = {"quota-backend-bytes": "1000"}
+    await broken.rebuild()
+    assert "raise quota-backend-bytes" in broken.told
+
+
+async def clients_are_named(broken):
+    names = (b"initialize", b"config", b"leader", b"members/a")
+    broken.write([request(4, b"/service/pg/" + name, b"{}") for name in names])
+    await broken.rebuild()
+    assert "patronictl pause" in broken.told
+
+
+async def room(broken):
+    broken.free_kib = 0
+    await is_refused(broken, Refused, "not enough space")
+
+
+def answers(broken, revision):
+    copies = [DataCopy("old", "1", revision=revision)]
+    broken.monkeypatch.setattr(site, "answering_copies", lambda _: copies)
+
+
+async def served_revisions(broken):
+    answers(broken, 9)
+    await is_refused(broken, Refused, options="--rebuild")
+    assert asked(broken.run) == ["--accept-data-loss"]
+
+
+async def v2_keys(broken):
+    answers(broken, 1)
+    export = Mock(content=b"v2", **{"copy.keys": 1})
+    broken.monkeypatch.setattr(survivors, "v2_keys_of_copy", Mock(return_value=1))
+    broken.monkeypatch.setattr(clients, "open_external", lambda _: nullcontext(Mock()))
+    broken.monkeypatch.setattr(clients, "export_v2", AsyncMock(return_value=export))
+    await broken.rebuild(ALL_OPTIONS)
+    (file,) = broken.folder.rglob("v2-keys-*")
+    assert file.read_bytes() == b"v2" and str(file) in broken.told
+
+
+async def former_ids(broken):
+    broken.names = ("old",)
+    await broken.rebuild(ALL_OPTIONS)
+    record, written = rebuild_record_of(broken.installed("old")), broken.run.report.unverified
+    assert (record.former_ids, record.left_out) == (("1",), {"new": ""})
+    assert record.cluster_id == written["old"].cluster_id != "1" and record.revision > 10**6
+
+
+async def lock_of_another(broken):
+    broken.lock = b"held\n3\nrepair by somebody"
+    await is_refused(broken, Busy, "repair by somebody")
+
+
+async def lost_lock(broken):
+    broken.before_stop = lambda: setattr(broken, "lock", b"free")
+    await is_refused(broken, LockLost)
+
+
+async def data_in_use(broken):
+    real = shutil.copytree(broken.folder / "old", broken.folder / "real")
+    broken.changes = {"process": Process(os.getpid(), "etcd", (), (), data=str(real))}
+    await is_refused(broken, Refused, "has last used the data in")
+
+
+async def running_lost_member(broken):
+    broken.names, broken.probe.return_value = ("old",), NEW_RUNS
+    await is_refused(broken, Refused, "new is not lost")
+
+
+async def returning_lost_member(broken):
+    broken.names = ("old",)
+    broken.after_staging = lambda: broken.probe.configure_mock(return_value=NEW_RUNS)
+    await is_refused(broken, Refused, "new is not lost")
+
+
+async def returning_quorum(broken):
+    before = broken.files()
+    for looks in ([False], [True, False]):
+        broken.is_needed.side_effect = looks
+        await broken.rebuild()
+        assert broken.run.user.confirm.called is looks[0]
+    assert broken.files() == before and not any("stop" in note for note in broken.notes)
+
+
+async def write_before_stop(broken):
+    broken.before_stop = lambda: broken.write([*WRITES, request(4, b"late write", b"1")], ["new"])
+    await broken.rebuild()
+    assert b"late write" in broken.new_data()
+
+
+async def start_after_stop(broken):
+    broken.after_staging = lambda: os.utime(broken.database(), (1, 1))
+    await is_refused(broken, StalePlanError, "Something has started old")
+
+
+async def interruption_and_old_cluster(broken):
+    """A member that the rebuild has not read is back, so the blocked one keeps its old data."""
+    before, data = broken.files(), broken.data()["old"]
+    await data.stage(broken.database(), {}, "aside-1")
+    await data.run("blocking", BLOCK_STARTS)
+    await broken.rebuild()
+    assert "called off" in broken.told
+    assert broken.files() == before and not (Path(data.place.wal) / BLOCKER).exists()
+
+
+async def way_back(broken):
+    await broken.rebuild()
+    (way,) = broken.run.report.ways_back
+    kept = Path(way.copy.name.split(":")[-1])
+    files = [kept] if kept.is_file() else kept.glob("wal/*")
+    assert any(b"precious" in file.read_bytes() for file in files)
+    assert way.undo.verb == "undo" and b"precious" in broken.new_data()
+    assert list(broken.folder.rglob("replaced-data.json"))
+
+
+ONE_MEMBER = "It rebuilds one member."
+STOPPED = "The user has stopped the members, so none answers."
+NO_SWAP = "It stops nothing, and replaces no data: the user restores its snapshot."
+LOCKS = {
+    CHART: site.CHART.without["host locks"],
+    EMBEDDED: site.EMBEDDED.without["host locks"],
+    DIRECTORY: site.DIRECTORY.without["host locks"],
+}
+IN_USE = {
+    CHART: site.CHART.without["data in use"],
+    EMBEDDED: site.EMBEDDED.without["data in use"],
+    DIRECTORY: site.DIRECTORY.without["data in use"],
+}
+HOSTS, MANAGED = (SERVICES, CONTAINERS), (SERVICES, CONTAINERS, CHART)
+# For each guard: the platforms on which it is tried, and for each other one why it is not.
+TABLE = {
+    consent: (PLATFORMS[:-1], {DIRECTORY: "Sound data is left alone there. See the next row."}),
+    consent_of_directory: ((DIRECTORY,), dict.fromkeys(PLATFORMS[:-1], "See the row above.")),
+    dry_run: (PLATFORMS, {}),
+    newer_release: (PLATFORMS, {}),
+    peer_urls: (MANAGED, {EMBEDDED: site.EMBEDDED.without["peer URLs"], DIRECTORY: ONE_MEMBER}),
+    quota: (PLATFORMS, {}),
+    clients_are_named: (PLATFORMS, {}),
+    room: (PLATFORMS, {}),
+    served_revisions: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
+    v2_keys: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
+    former_ids: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
+    lock_of_another: (HOSTS, LOCKS),
+    lost_lock: (HOSTS, LOCKS),
+    data_in_use: (HOSTS, IN_USE),
+    running_lost_member: (PLATFORMS, {}),
+    returning_lost_member: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
+    returning_quorum: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
+    write_before_stop: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
+    start_after_stop: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
+    interruption_and_old_cluster: (MANAGED, {EMBEDDED: NO_SWAP, DIRECTORY: ONE_MEMBER}),
+    way_back: (PLATFORMS, {}),
+}
+CELLS = [(guard, platform) for guard, (tried, _) in TABLE.items() for platform in tried]
+
+
+@pytest.mark.parametrize(("guard", "platform"), CELLS, ids=lambda x: getattr(x, "__name__", x))
+async def test_the_guard_holds(guard, platform, tmp_path, monkeypatch):
+    await guard(BrokenSite(platform, tmp_path, monkeypatch))
+
+
+def test_no_cell_is_empty():
+    for guard, (tried, reasons) in TABLE.items():
+        assert sorted((*tried, *reasons)) == sorted(PLATFORMS), guard.__name__
+        assert all(reasons.values())
+    assert len(PLATFORMS) == sum(isinstance(each, site.Rules) for each in vars(site).values())

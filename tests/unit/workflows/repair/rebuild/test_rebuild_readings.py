@@ -1,0 +1,139 @@
+"""A rebuild reads a member again only if its files may have changed."""
+
+import errno
+import os
+import shutil
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.scripts import file_stamps
+from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, READ_BLOCKS
+from etcdpilot.libs.salvage import pipeline
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.observing.members import leaderless
+from etcdpilot.observing.starts.data_copies import files_in, read_piece
+from etcdpilot.observing.starts.data_damage import data_report
+from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.workflows.backup import survivors
+from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
+from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from etcdpilot.workflows.repair.volume_change import volumes_locked
+from tests.unit.tables import cases
+from tests.unit.workflows.repair.runs import unattended
+from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
+
+WRITES = [request(4, b"precious", b"kept")]
+
+
+def counting(member, calls):
+    async def run(doing, script, *words, **options):
+        calls[member.place.name, script] += 1
+        return await LocalMachine().run(doing, script, *words, **options)
+
+    return replace(member, run_script=run)
+
+
+@pytest.mark.parametrize("has_stamps", [True, False])
+async def test_only_a_member_with_a_late_write_is_read_again(tmp_path, monkeypatch, has_stamps):
+    monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1 if has_stamps else 3600)
+    monkeypatch.setattr(pipeline, "salvage", salvage := Mock(wraps=pipeline.salvage))
+    calls = Counter()
+    members = {x: counting(stopped_member(tmp_path, x, 2, WRITES), calls) for x in MEMBERS}
+    run, repair = unattended("--rebuild"), Repair(INTERRUPTED, Remedy())
+    seen = [await examine(LocalMachine().run, each.place) for each in members.values()]
+    site = RebuildSite(members, AsyncMock(), CONTAINERS, AsyncMock())
+    site.examined = [replace(x, runs=False) for x in seen]
+
+    def write_while_asking(plan):
+        assert (calls["old", EXAMINE] == 0) is has_stamps
+        shutil.rmtree(tmp_path / "new")
+        stopped_member(tmp_path, "new", 2, [*WRITES, request(4, b"late write", b"1")])
+        calls.clear()
+
+    run.user.confirm = write_while_asking
+    with volumes_locked(members, tmp_path / "state") as state:
+        await rebuild_in_place(site, run, repair, state)
+
+    assert b"late write" in Path(members["old"].place.database).read_bytes()
+    assert (calls["old", EXAMINE] + calls["old", READ_BLOCKS] == 0) is has_stamps
+    assert salvage.call_count == (3 if has_stamps else 4)
+
+
+@pytest.mark.parametrize(("quiet_seconds", "looks"), [(-1, 1), (3600, 2)])
+async def test_stamps_confirm_damage_without_a_second_look(
+    tmp_path, monkeypatch, quiet_seconds, looks
+):
+    monkeypatch.setattr(file_stamps, "QUIET_SECONDS", quiet_seconds)
+    calls = Counter()
+    member = counting(stopped_member(tmp_path, "old", 2, WRITES), calls)
+    os.truncate(member.place.database, 8192)
+    # An etcd on the default ports would pass for this member, whose files could then be changing.
+    unused = {"listen-client-urls": "http://127.0.0.1:1", "listen-peer-urls": "http://127.0.0.1:2"}
+    seen = await examine(member.run_script, replace(member.place, options=unused))
+    assert seen.data.value.damage and calls["old", EXAMINE] == looks
+
+
+def metrics(*, has_leader=False, connected=()):
+    return Known(Mock(has_leader=has_leader, connected=connected))
+
+
+@cases(
+    "listening, page, is_proven",
+    {
+        "alone": ("a", metrics(connected=[("b", False)]), True),
+        "it has a leader": ("a", metrics(has_leader=True), False),
+        "a peer is back": ("a", metrics(connected=[("b", True)]), False),
+        "a majority listens": ("ab", metrics(), False),
+        "no metrics": ("a", Unknown("it hangs"), False),
+        "nobody listens": ("", metrics(), False),
+    },
+)
+async def test_only_a_leaderless_minority_saves_the_look_at_all_members(
+    monkeypatch, listening, page, is_proven
+):
+    monkeypatch.setattr(leaderless, "metrics_at", AsyncMock(return_value=page))
+    connection = Mock(endpoints=dict.fromkeys("abc"), distance=0)
+    connection.listening = AsyncMock(return_value=frozenset(listening))
+    assert await leaderless.is_leaderless_minority(connection, 3) is is_proven
+
+
+@pytest.mark.parametrize("reader", ["log_end", "report_of_copy", "wal_of_copy"])
+async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch):
+    real = getattr(survivors, reader)
+
+    def read(path):
+        if "old" in path.parts:
+            raise OSError(errno.EIO, "Input/output error")
+        return real(path)
+
+    monkeypatch.setattr(survivors, reader, read)
+    members = {x: stopped_member(tmp_path, x, 2, WRITES) for x in MEMBERS}
+    earlier = {name: EarlierReading(Mock()) for name in members}
+    collector = ForeignSurvivors(members, earlier, tmp_path / "work")
+    async for _ in collector.gather():
+        pass
+    assert [each.name for each in collector.usable] == ["new"]
+    assert collector.readings["old"].copy_error.why == "Input/output error."
+
+
+def test_a_zeroed_block_in_a_wal_is_not_taken_for_a_missing_snapshot(tmp_path):
+    member = stopped_member(tmp_path, "old", 2, [request(4, b"key", b"v" * 1000)] * 20)
+    with next(tmp_path.rglob("*.wal")).open("r+b") as wal:
+        wal.seek(8192)
+        wal.write(bytes(4096))
+    files = files_in(tmp_path / "old", "*/*")
+    report = data_report(
+        member.place, files, read_piece, is_changing=False, has_crashed=True, needs_snap_files=True
+    )
+    assert [each.fault for each in report.damage] == [StartFault.WAL]
