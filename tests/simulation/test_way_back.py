@@ -82,6 +82,21 @@ def test_the_same_command_finishes_an_interrupted_undo(begin, killed_at):
     assert KEY in user.world.leader.store.keys
 
 
+def test_after_an_interruption_undo_means_the_event_that_it_was_undoing(begin):
+    user = begin()
+    (first,) = ways_back(must(user, "restore latest"))
+    must(user, "restore latest")
+    assert user.type(f"undo {first['name']} --yes", killed_at="start etcd-0").code == KILLED
+    assert f"undo {first['name']} --yes" in user.type("undo --yes").text
+
+
+def test_a_restore_that_has_replaced_nothing_is_cancelled_and_not_undone(begin):
+    user = begin()
+    assert user.type("restore latest", killed_at="rename").code == KILLED
+    refused = user.type("undo")
+    assert refused.code == 3 and "restore --cancel" in refused.text
+
+
 def test_a_rejoin_is_not_undone_but_its_old_data_is_named(begin):
     user = begin()
     must(user, "member replace etcd-1 --allow-reduced-redundancy")

@@ -82,6 +82,7 @@ SIMULATED = {
     "state revert": ("!name_store", "state share", "restart", "state revert 1"),
     "state share": ("!name_store", "state share"),
     "status": ("status",),
+    "undo": ("restore latest", "undo --list"),
     "up": ("down", "up"),
     "upgrade": ("upgrade 3.5.36 --etcd-dir {etcd}/3.5.36",),
     "upkeep accept": ("!edit_option", "upkeep run --only doctor", "upkeep accept TOOL-002"),

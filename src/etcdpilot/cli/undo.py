@@ -12,6 +12,7 @@ import click
 
 from etcdpilot.console.advice import repeat_only_options, say, selection
 from etcdpilot.console.groups import flag, run_in_place
+from etcdpilot.console.habits import ShortName
 from etcdpilot.console.recovery.restores import DETAILS, LOST
 from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.endpoints import ExternalCluster
@@ -34,7 +35,7 @@ MISSING_KEYS = (
 
 @click.command()
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.DIFF)
-@click.argument("name", required=False)
+@click.argument("name", type=ShortName(), required=False)
 @flag("--list", "lists", help="Show the events that have kept data, and change nothing.")
 @flag("--only-missing", help="Bring back the missing keys, and change no other.")
 @flag("--dry-run", help="Show what going back would lose, and change nothing.")
@@ -150,13 +151,11 @@ def last_event(history: History) -> UndoEvent:
 
     Raise Refused if there is none, or if a restore was interrupted before it replaced any data.
     """
-    from etcdpilot.model.reports.kept_copies import split_name
-    from etcdpilot.model.reports.undo_events import UNDO
-
-    events = [each for each in history.events if not (each.is_open and each.command == UNDO)]
-    restore = history.interrupted
-    if restore and not split_name(restore.source.name) and not any(x.is_open for x in events):
-        what = f"The interrupted restore of {restore.source.name} has replaced no data yet."
+    events, source = history.events, history.interrupted
+    if source and (undone := next((x for x in events if x.has_copy(source)), None)):
+        return undone
+    if source and history.cluster and not any(each.is_open for each in events):
+        what = f"The interrupted restore of {source} has replaced no data yet."
         remedy = Remedy("To go on with the old data:", Command("restore --cancel"))
         raise Refused(what, remedy=remedy, code=NO_WAY_BACK)
     if not events:

@@ -17,6 +17,7 @@ from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
+from etcdpilot.model.code_names import NO_WAY_BACK
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
 from etcdpilot.model.next_step import (
     DISCARDING,
@@ -78,6 +79,8 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
         return  # it asks for a decision about the command that the user has chosen
     if "topic" in error.facts:
         return  # it is a question, and names its answers
+    if isinstance(error, Refused) and error.code == NO_WAY_BACK:
+        return  # the user wants to go back, and a repair would go on
     import asyncio
 
     from etcdpilot.model.step_wording import add_step

@@ -22,6 +22,12 @@ HUMAN_FORMATS = ("table", "simple")
 NEEDLESS = {"defrag": "--cluster", "add": "--peer-urls", "update": "--peer-urls"}
 
 
+class ShortName(click.types.StringParamType):
+    """An argument that is six hexadecimal digits or a path, and so is not taken for a host."""
+
+    PATTERN = re.compile(r"[0-9a-f]{6}")
+
+
 def in_own_words(command: click.Command, typed: list[str]) -> list[str]:
     """Return the words after the name of a command. Each host becomes a value of its own."""
     if isinstance(command, click.Group) or command.context_settings.get("ignore_unknown_options"):
@@ -36,7 +42,7 @@ def in_own_words(command: click.Command, typed: list[str]) -> list[str]:
         values = [value] if has_value else []
         if name in options and takes_hosts(options[name]) and (values or rest):
             hosts = split_hosts(value if has_value else rest.pop(0))
-            while missing <= 0 and rest and HOSTS.fullmatch(rest[0]):  # else it is an argument
+            while rest and HOSTS.fullmatch(rest[0]) and not is_argument(command, rest[0], missing):
                 hosts += rest.pop(0).replace(",", " ").split()
             words += [each for host in hosts for each in (name, host)]
         elif word in options and not options[word].is_flag and rest:
@@ -67,6 +73,12 @@ def short_file_hint(command: click.Command, words: list[str]) -> str:
 
 def takes_hosts(option: click.Option) -> bool:
     return option.multiple and bool(re.fullmatch(r".*HOST.*…", option.metavar or ""))
+
+
+def is_argument(command: click.Command, word: str, missing: float) -> bool:
+    """Tell whether a word after a host is one of the `missing` arguments, and no further host."""
+    has_short_name = any(isinstance(each.type, ShortName) for each in command.params)
+    return missing > 0 and bool(not has_short_name or ShortName.PATTERN.fullmatch(word))
 
 
 def split_hosts(word: str) -> list[str]:

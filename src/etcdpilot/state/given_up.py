@@ -8,7 +8,7 @@ from etcdpilot.model.reports.kept_copies import is_kept_name, kept_name
 from etcdpilot.model.reports.undo_events import UNDO
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
-from etcdpilot.state.directory import LockedState
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
 
 MOST_REMEMBERED = 90  # copies
@@ -29,7 +29,8 @@ def note_given_up(
     new = {}
     for copy in copies:
         command = copy.command or (UNDO if is_kept_name(source) else state.command)
-        new[copy.member] = replace(copy, noted_at=copy.noted_at or now, command=command)
+        noted_at = copy.noted_at or now
+        new[copy.member] = replace(copy, noted_at=noted_at, command=command, successor=source)
     before = state.read(GIVEN_UP)
     others = (x for x in before if x.name or x.member not in (*new, *judged))
     if (after := (*others, *new.values())) != before:
@@ -45,6 +46,15 @@ def note_place(state: LockedState, member: str, path: str, holder: str = "") -> 
     waiting = [x for x in before if x.member in (member, holder) and not x.name]
     if waiting:
         state.write(GIVEN_UP, tuple(replace(x, name=name) if x in waiting else x for x in before))
+
+
+def interrupted_source(state: StateFolder) -> str | None:
+    """Name the backup or kept copy that an interrupted change has begun to put in place.
+
+    Return "" if it uses the data of a member, and None if this machine has no record of it.
+    """
+    copies = state.read(GIVEN_UP)
+    return copies[-1].successor if copies else None
 
 
 def close_given_up(state: LockedState) -> None:

@@ -16,6 +16,9 @@ import pytest
 from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Failure, UnknownOutcome
+from etcdpilot.libs.salvage.new_member import member_json
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
 from lab.support.extent import only_long
@@ -244,3 +247,16 @@ async def test_an_import_counts_the_values_that_it_overwrites(
     await write(client, changed="2")
     await client.kv.delete("/u/deleted")
     assert b"3 keys written    1 had another value" in kv(etcd_cluster, "import", "-", stdin=export)
+
+
+def test_a_backup_of_another_cluster_is_named_before_the_question(
+    etcd_cluster: LocalCluster, tmp_path: Path
+) -> None:
+    own, foreign = tmp_path / "own.db", tmp_path / "foreign.db"
+    run(etcd_cluster, "backup", "save", str(own))
+    member = StoredMember(1, "staging", ("http://staging:2380",), (), False)
+    empty = dict.fromkeys(b"alarm auth authRoles authUsers cluster key lease meta".split(), ())
+    write_snapshot(foreign, empty | {b"members": [(b"1", member_json(member))]})
+    for backup in (own, foreign):
+        said = run(etcd_cluster, "kv", "undo", "/u/", "--backup", str(backup), "--dry-run").stderr
+        assert (b"of another cluster" in said) == (backup == foreign)

@@ -41,6 +41,7 @@ NOT_OF_USERS = (
     "features/confd/templates/world.py",
     "features/confd/staged_file.py",
     "features/dashboard/access.py",
+    "files/scripts.py",
     "model/etcd/metrics.py",
     "observing/installed/consumers.py",
     "observing/recorded_state.py",

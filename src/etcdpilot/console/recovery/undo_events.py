@@ -21,7 +21,7 @@ from etcdpilot.model.reports.undo_events import EventKind, UndoEvent, correction
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.model.state.restore_record import GivenUpCopy, Restore
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.units import briefly
 from etcdpilot.observing.starts.kept_layout import time_in_name
 from etcdpilot.state.directory import StateFolder, state_home
@@ -40,10 +40,8 @@ class History:
     events: Sequence[UndoEvent]
     kept: KeptCopies
     cluster: str = ""  # its name, if it has a cluster file
-    lost: tuple[
-        str, ...
-    ] = ()  # members that the last restore has left out, until they are replaced
-    interrupted: Restore | None = None
+    lost: tuple[str, ...] = ()  # members that the last restore has left out, until replaced
+    interrupted: str | None = None  # the source of a change that is not finished
 
 
 def history_of(
@@ -67,7 +65,8 @@ def history_with_file(cluster: SelectedCluster, kept: KeptCopies) -> History:
     known = {*cluster.wanted.names, *cluster.wanted.former_names}
     lost = tuple(x for x in (restore.lost if restore else ()) if x in known and x not in present)
     events = events_of(*recorded_in([state]), kept.copies, identity.cluster_id if identity else "")
-    return History(events, kept, cluster.wanted.name, lost, unfinished(state))
+    begun = unfinished(state)
+    return History(events, kept, cluster.wanted.name, lost, begun.source.name if begun else None)
 
 
 def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
@@ -90,7 +89,8 @@ def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
     events = events_of(recorded, pending, copies, kept.cluster_id)
     if cluster.on_hosts:
         events += corrections_of(file for member in installed for file in old_files_of(member))
-    return History(sorted(events, key=lambda event: event.time, reverse=True), kept)
+    events.sort(key=lambda event: event.time, reverse=True)
+    return History(events, kept, interrupted=pending[-1].successor if pending else None)
 
 
 def history_of_directory(data_dir: str, kept: KeptCopies, home: Path | None) -> History:
@@ -107,16 +107,21 @@ def history_of_directory(data_dir: str, kept: KeptCopies, home: Path | None) -> 
         for records in (recorded, pending)
     )
     copies = [replace(copy, member=members.get(copy.path, copy.member)) for copy in kept.copies]
-    return History(events_of(recorded, pending, copies, ""), kept)
+    events = events_of(recorded, pending, copies, "")
+    return History(events, kept, interrupted=pending[-1].successor if pending else None)
 
 
 def recorded_in(states: Sequence[StateFolder]) -> tuple[list[GivenUpCopy], list[GivenUpCopy]]:
-    """Return the recorded copies of changes that have ended, and those of interrupted ones."""
+    """Return the recorded copies of changes that have ended, and those of interrupted ones.
+
+    Those that are not set aside yet have no name.
+    """
     recorded: list[GivenUpCopy] = []
     pending: list[GivenUpCopy] = []
     for state in states:
         recorded += state.read(REPLACED_DATA)
-        pending += as_events(state.read(GIVEN_UP))
+        begun = state.read(GIVEN_UP)
+        pending += [*as_events(begun), *(copy for copy in begun if not copy.name)]
     return recorded, pending
 
 
@@ -149,8 +154,9 @@ def history_text(history: History) -> str:
     """List the events, the newest last, and the places that could not be searched."""
     rows = []
     for event in reversed(history.events):
-        is_gone = event.kind is EventKind.REPLACED and event.source is None
-        revision = "gone" if is_gone else str(event.revision or "")
+        revision = str(event.revision or "")
+        if event.kind is EventKind.REPLACED and event.source is None:
+            revision = "incomplete" if event.copies else "gone"
         rows.append((event.name, age_of(event), revision, summary_of(event)))
     lines = [columns(("name", "age", "revision", "event"), rows) if rows else "Nothing to undo."]
     unexamined = history.kept.unexamined.items()

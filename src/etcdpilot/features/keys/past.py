@@ -113,14 +113,33 @@ async def is_only_recorded(where: KeyCluster, revision: int) -> bool:
 
 
 @asynccontextmanager
-async def keys_then(past: PastState, wanted: KeySelection) -> AsyncIterator[KeyPage]:
-    """From etcd if it still has `wanted.revision`. A backup is read at that revision."""
+async def keys_then(
+    past: PastState, wanted: KeySelection, cluster_id: int = 0
+) -> AsyncIterator[KeyPage]:
+    """From etcd if it still has `wanted.revision`. A backup is read at that revision.
+
+    With a `cluster_id`, warn of a backup that another cluster has made.
+    """
     if offline := await past.outside_etcd(wanted.revision):
         async with offline.database() as database:
+            if cluster_id and past.backup:
+                warn_if_foreign(past.backup, database, cluster_id)
             yield page_of(database, wanted)
     else:
         async with keys_in_etcd(past.where, wanted) as found:
             yield found
+
+
+def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:
+    """Warn if the members in a backup cannot have founded this cluster. Kept copies never have."""
+    from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
+    from etcdpilot.libs.snapshot.tables import read_tables
+    from etcdpilot.model.reports.kept_copies import is_kept_name
+
+    tables = read_tables(database)
+    if name != "latest" and not is_kept_name(name) and is_of_cluster(tables, cluster_id) is False:
+        members = ", ".join(url for each in tables.members for url in each.peer_urls)
+        warn(f"{name} is of another cluster, or from before a restore. Its members: {members}")
 
 
 def page_of(database: BoltFile, wanted: KeySelection) -> KeyPage:

@@ -169,7 +169,8 @@ async def planned(
             raise SpecError(f"{past.backup} has no revisions.", remedy="Leave out --revision.")
         return await plan_way_back(Path(past.backup), prefix, past.where, client, options), 0
     await past.limit_to_cluster(client, prefix)
-    async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
+    cluster_id = (await client.kv.range(prefix, prefix=True, count_only=True)).header.cluster_id
+    async with keys_then(past, KeySelection(prefix, True, revision), cluster_id) as earlier:
         plan = await plan_undo(client, prefix, earlier.kvs, only_keys=None, **options)
         return plan, earlier.header.revision
 

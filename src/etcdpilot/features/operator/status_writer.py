@@ -221,7 +221,7 @@ class StatusDialog:
         return now is None or revision_of(now) != revision_of(self.report.resource)
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        """It stays in the status until data is replaced again, because events expire within an hour."""
+        """It stays in the status until the next one, because events expire within an hour."""
         advice = [for_reader(each.remedy, self.report.name) for each in ways]
         for text in advice:
             self.report.event("WritesGivenUp", text, is_warning=True)

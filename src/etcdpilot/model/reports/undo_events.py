@@ -66,6 +66,10 @@ class UndoEvent:
         is_used = self.source is not None and short_name(self.source.name) == short_name(best)
         return "" if is_used else best
 
+    def has_copy(self, name: str) -> bool:
+        """Tell whether one of its copies has this name or path."""
+        return any(name in (copy.name, copy.path) for copy in self.copies)
+
     def is_named(self, name: str) -> bool:
         """Tell whether this is its name, or that of one of its copies, as on other machines."""
         copies = [each.name for each in self.copies] + [each.name for each in self.recorded]
@@ -84,7 +88,7 @@ def events_of(
     is the ID of the cluster if that is known.
     """
     by_name: dict[str, list[GivenUpCopy]] = {}
-    for copy in (*recorded, *pending):
+    for copy in (each for each in (*recorded, *pending) if each.name):
         by_name.setdefault(copy.event, []).append(copy)
     events = [
         recorded_event(name, copies, kept, is_open=any(each in pending for each in copies))

@@ -220,6 +220,7 @@ class GivenUpCopy:
     noted_at: datetime | None = None
     command: str = ""  # that has replaced it; earlier releases did not record that
     event: str = ""  # its short name, once the change has ended
+    successor: str | None = None  # the backup or kept copy that takes its place, or "" for none
 
     @property
     def revision(self) -> int:

@@ -25,15 +25,16 @@ def must_go_back(run: RepairRun | None) -> bool:
     """Tell whether the cluster has yet to return to the kept copy that the user has named.
 
     The user asks for that with `--rebuild --backup NAME`, and it is done once this run has rebuilt
-    the cluster. An interrupted rebuild is finished first. It was this return, unless it has set
-    that copy aside.
+    the cluster. An interrupted rebuild is finished first. It was this return, unless its record
+    names other data, or it has set that copy aside.
     """
     if not (run and run.backup and REBUILD in run.options and names_kept_copy(run.backup)):
         return False
     report = run.report
     cures = {each.move.cure for each in report.moves}
     if Cure.FINISH_REBUILD in cures and Cure.REBUILD not in cures and report.kept:
-        return any(run.backup.endswith(path) for _, path in report.kept)
+        is_set_aside = any(run.backup.endswith(path) for _, path in report.kept)
+        return is_set_aside or report.has_finished_other_rebuild
     return Cure.REBUILD not in cures and not report.unverified
 
 

@@ -55,6 +55,7 @@ class RepairReport:
     backup_failure: str = ""  # why the last attempt to take it has failed
     cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
     is_rebuilt_in_place: bool = False
+    has_finished_other_rebuild: bool = False  # an interrupted one, from other data than --backup
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
     loss: LossReport | None = None  # of its last question or rebuild
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy

@@ -70,3 +70,11 @@ def test_whose_rejoin_gives_up_writes(changes, keeps, is_given_up):
     serving = replace(stopped("a", "1", 9), leader=1)
     leaving = replace(stopped("b", "1", 5), **changes)
     assert bool(given_up_beside([serving, leaving], [leaving], keeps)) is is_given_up
+
+
+def test_a_run_goes_back_after_it_has_finished_a_rebuild_from_other_data():
+    run = unattended("--rebuild", backup=f"m1:{PATH}")
+    run.report.moves.append(MadeMove(Move(Cure.FINISH_REBUILD), None))
+    run.report.kept.append(("host", f"{PATH}2"))
+    run.report.has_finished_other_rebuild = True
+    assert must_go_back(run)

@@ -133,6 +133,10 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     run.report.way_to = partial(way_in_directory, user, None)
     with volumes_locked(site.members, home) as state:
         choice = await rebuild_in_place(site, run, repair, state)
+        if run.report.has_finished_other_rebuild and not run.dry_run:
+            user.files = None
+            run.report.unverified.clear()
+            choice = await rebuild_in_place(site, run, repair, state)
     run.report.way_to = partial(way_in_directory, user, choice)
     if run.dry_run and run.report.plans:
         raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")

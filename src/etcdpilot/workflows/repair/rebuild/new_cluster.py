@@ -60,6 +60,17 @@ def new_members(
     return peer_urls, unlisted or tuple(each.name or f"{each.id:x}" for each in stored)
 
 
+def mates_in(
+    source: RestoreSource, peer_urls: UrlsByName
+) -> tuple[tuple[StoredMember, ...], tuple[str, ...]]:
+    """Return the member list of a kept copy, and name those in it that the new cluster lacks."""
+    with BoltFile.open(Path(source.path)) as database:
+        stored = read_tables(database).members
+    others = [each for each in stored if each.peer_urls not in peer_urls.values()]
+    is_related = len(others) < len(stored)
+    return stored, tuple(each.name or f"{each.id:x}" for each in others if is_related)
+
+
 def peer_urls_of(name: str, entry: StoredMember | None, site: RebuildSite) -> tuple[str, ...]:
     """Choose between the peer URLs in a member's options, and those of its `entry` in the data.
 

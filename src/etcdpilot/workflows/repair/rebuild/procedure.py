@@ -8,6 +8,7 @@ interrupted rebuild begins again: the others may have accepted writes since. Fro
 finished, and needs nothing but these files.
 """
 
+import posixpath
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import UTC, datetime
@@ -23,7 +24,7 @@ from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.state.directory import LockedState
-from etcdpilot.state.given_up import note_given_up, note_place
+from etcdpilot.state.given_up import interrupted_source, note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
 from etcdpilot.workflows.repair.file_steps import FileSteps, file_steps
@@ -144,8 +145,19 @@ def planned(
 
 
 def refuse_other_choice(run: RepairRun, state: LockedState) -> None:
-    """Refuse a --member that differs from the choice of the interrupted rebuild."""
-    if run.named and not run.backup:
+    """Refuse a --member that differs from the choice of the interrupted rebuild.
+
+    A --backup that differs cannot be used before that rebuild is finished.
+    """
+    if run.backup:
+        begun = interrupted_source(state)
+        if begun is None:
+            doubt = "The interrupted rebuild is finished with the data that it has chosen."
+            run.user.tell(f"{doubt} If that is not {run.backup}, run this again afterwards.")
+        elif posixpath.basename(begun) != posixpath.basename(run.backup):
+            run.report.has_finished_other_rebuild = True
+            run.user.tell(f"An interrupted rebuild comes first. It does not use {run.backup}.")
+    elif run.named:
         require_same_choice(state, run.named)
         # If it began on another machine, this one has no record of its choice.
         run.user.tell("--member is not used: the interrupted rebuild has chosen its data.")

@@ -55,6 +55,7 @@ from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.new_cluster import (
     AGAIN,
     first_revision,
+    mates_in,
     new_data,
     new_members,
     with_former_members,
@@ -62,6 +63,10 @@ from etcdpilot.workflows.repair.rebuild.new_cluster import (
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
 
 DELETE_HISTORY = ("--delete-history",)
+BACK_AMONG_MATES = (
+    "The kept copy is of a cluster with {}. A rebuild does not bring that cluster back. For that, "
+    "rename the present `member` directory instead, and give the kept copy that name."
+)
 
 
 @dataclass(frozen=True)
@@ -109,6 +114,10 @@ class Chooser:
         best = self.decision.member.name if self.decision.member else ""
         stored = survivors.member_list(best)
         peer_urls, left_out = new_members(site, survivors, best, source)
+        if site.rules.is_one_directory and must_go_back(self.run) and not left_out:
+            stored, left_out = mates_in(source, peer_urls)
+            if left_out and not self.has_stopped:
+                self.run.user.tell(BACK_AMONG_MATES.format(listed(left_out)))
         revision = first_revision(survivors, source, has_loss=bool(self.decision.lost))
         new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls)
         new = with_former_members(new, site, survivors, left_out, stored)

@@ -10,13 +10,20 @@ import pytest
 
 from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, BLOCKER
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.model.errors import Busy, LeftUnhealthy, LockLost, Refused, StalePlanError
+from etcdpilot.model.errors import (
+    Busy,
+    HostFailed,
+    LeftUnhealthy,
+    LockLost,
+    Refused,
+    StalePlanError,
+)
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.workflows.backup import survivors
-from etcdpilot.workflows.repair.rebuild import clients, site
+from etcdpilot.workflows.repair.rebuild import clients, procedure, site
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
     CONTAINERS,
@@ -193,6 +200,26 @@ async def way_back(broken):
     assert list(broken.folder.rglob("replaced-data.json"))
 
 
+async def interruption_and_other_copy(broken):
+    """A run that finishes a rebuild from the members' data does not take that for its --backup."""
+    kept = shutil.copy(broken.database(), broken.folder / "member.aside-1")
+    with broken.monkeypatch.context() as patch, pytest.raises(HostFailed):
+        patch.setattr(procedure, "SWAP", "exit 1")
+        await broken.rebuild()
+    broken.backup = kept
+    await broken.rebuild(ALL_OPTIONS)
+    assert broken.run.report.has_finished_other_rebuild
+    assert broken.platform != DIRECTORY or f"rebuilt from old:{kept}" in broken.told
+
+
+async def mates_of_a_kept_copy(broken):
+    kept = shutil.copy(broken.database(), broken.folder / "member.aside-1")
+    await broken.rebuild()
+    broken.backup = kept
+    await broken.rebuild(ALL_OPTIONS)
+    assert "of a cluster with new" in broken.told and "leaves out new" in broken.told
+
+
 ONE_MEMBER = "It rebuilds one member."
 STOPPED = "The user has stopped the members, so none answers."
 NO_SWAP = "It stops nothing, and replaces no data: the user restores its snapshot."
@@ -229,6 +256,11 @@ TABLE = {
     write_before_stop: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
     start_after_stop: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
     interruption_and_old_cluster: (MANAGED, {EMBEDDED: NO_SWAP, DIRECTORY: ONE_MEMBER}),
+    interruption_and_other_copy: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
+    mates_of_a_kept_copy: (
+        (DIRECTORY,),
+        dict.fromkeys(PLATFORMS[:-1], "All hosts are looked for."),
+    ),
     way_back: (PLATFORMS, {}),
 }
 CELLS = [(guard, platform) for guard, (tried, _) in TABLE.items() for platform in tried]
