@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import shutil
 from pathlib import Path
 
 import pytest
@@ -92,9 +93,29 @@ def test_after_an_interruption_undo_means_the_event_that_it_was_undoing(begin):
 
 def test_a_restore_that_has_replaced_nothing_is_cancelled_and_not_undone(begin):
     user = begin()
-    assert user.type("restore latest", killed_at="rename").code == KILLED
+    assert user.type("restore latest", killed_at="stop etcd").code == KILLED
     refused = user.type("undo")
     assert refused.code == 3 and "restore --cancel" in refused.text
+
+
+def test_a_machine_with_an_older_state_does_not_take_a_restore_for_a_rejoin(begin, tmp_path):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    older = shutil.copytree(user.site.state, tmp_path / "older")
+    must(user, "restore latest")
+    shutil.rmtree(user.site.state)
+    shutil.copytree(older, user.site.state)
+    (event,) = json.loads(must(user, "undo --list").out)["events"]
+    assert event["kind"] == "replaced"
+
+
+def test_a_repeated_undo_says_that_it_was_done_before(begin):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    (way,) = ways_back(must(user, "restore latest"))
+    for is_repeated in (False, True):
+        said = user.type(f"undo {way['name']} --yes").text
+        assert ("gone back to this data before" in said) == is_repeated
 
 
 def test_a_rejoin_is_not_undone_but_its_old_data_is_named(begin):
@@ -110,6 +131,7 @@ def test_objects_of_kubernetes_are_compared_and_not_written(begin):
     must(user, "kv put /registry/pods/default/web 1")
     (way,) = ways_back(must(user, "restore latest"))
     assert way["missing_keys"] is None
+    (user.site.state / "replaced-data.json").unlink()  # as on another machine
     assert user.type(f"undo {way['name']} --only-missing --yes").code == 3
     assert "/registry/pods/default/web" in follow(user, way["compare"]).out
 

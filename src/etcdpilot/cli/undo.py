@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import repeat_only_options, say, selection
-from etcdpilot.console.groups import flag, run_in_place
+from etcdpilot.console.groups import SPARES_KUBERNETES, flag, run_in_place
 from etcdpilot.console.habits import ShortName
 from etcdpilot.console.recovery.restores import DETAILS, LOST
 from etcdpilot.console.selecting import invocation
@@ -85,7 +85,7 @@ def undo(
     copy = name or ""
     if "/" not in copy:
         event = event_named(name, history) if name else last_event(history)
-        copy = copy_to_go_back_to(event, history, only_missing=only_missing)
+        copy = copy_to_go_back_to(event, history)
         if call.yes and not (name or dry_run):
             what = "--yes needs the name of the event, because a later one may have followed."
             remedy = Remedy("To undo this one:", undo_with(event.name, "--yes"))
@@ -96,6 +96,7 @@ def undo(
 
     if only_missing:
         say(wrapped("! ", MISSING_KEYS))
+        click.get_current_context().meta[SPARES_KUBERNETES] = True
         words = ["kv", "undo", "", "--backup", copy, "--only-missing"]
     else:
         words = going_back_to(copy, history, lost, meant, is_agreed=call.yes)
@@ -165,11 +166,10 @@ def last_event(history: History) -> UndoEvent:
     return events[0]
 
 
-def copy_to_go_back_to(event: UndoEvent, history: History, *, only_missing: bool) -> str:
+def copy_to_go_back_to(event: UndoEvent, history: History) -> str:
     """Show the event, and name the copy with its data. Raise Refused if there is no way back."""
     from etcdpilot.console.recovery.undo_events import age_of, summary_of
     from etcdpilot.model.reports.undo_events import EventKind
-    from etcdpilot.model.reports.way_back import by_repair
 
     heading = f"{event.name}, {age_of(event)} ago: {summary_of(event)}."
     if event.kind is not EventKind.REPLACED:
@@ -186,18 +186,16 @@ def copy_to_go_back_to(event: UndoEvent, history: History, *, only_missing: bool
             code=NO_WAY_BACK,
         )
     if event.missing:
-        say(
-            wrapped(
-                "! ",
-                clean(
-                    f"{event.missing} is gone. {source.member or source.name} has kept the same writes."
-                ),
-            )
-        )
-    if only_missing and any(each.is_of_kubernetes for each in event.recorded):
-        way = by_repair(replace(event.recorded[0], name=source.name))
-        what = "Objects of Kubernetes must not be written past its API server."
-        raise Refused(what, remedy=way.for_keys, code=NO_WAY_BACK)
+        other = source.member or source.name
+        say(wrapped("! ", clean(f"{event.missing} was not found. {other} has the same writes.")))
+    for copy in event.copies:
+        if copy.problem and not event.recorded:
+            say(wrapped("! ", clean(f"{copy.name} may have more writes, but {copy.problem}.")))
+    for later in history.events:
+        if not later.is_open and any(event.has_copy(x.successor or "") for x in later.recorded):
+            again = f"The cluster has gone back to this data before, {age_of(later)} ago."
+            say(wrapped("! ", again))
+            break
     return source.name
 
 

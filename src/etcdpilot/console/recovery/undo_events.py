@@ -11,11 +11,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.backups.source import statuses_of
 from etcdpilot.console.recovery.kept_copies import copy_document, selected_copies
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, columns
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, split_name
 from etcdpilot.model.reports.undo_events import EventKind, UndoEvent, corrections_of, events_of
 from etcdpilot.model.reports.way_back import as_events
@@ -27,6 +30,8 @@ from etcdpilot.observing.starts.kept_layout import time_in_name
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
 from etcdpilot.state.restores import last_restore, unfinished
+from etcdpilot.workflows.context.cluster_context import open_cluster
+from etcdpilot.workflows.context.copy_sites import installed_sites
 from etcdpilot.workflows.context.kept_copies import copies_in_state
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
@@ -64,9 +69,22 @@ def history_with_file(cluster: SelectedCluster, kept: KeptCopies) -> History:
     present = dict(identity.member_ids) if identity else {}
     known = {*cluster.wanted.names, *cluster.wanted.former_names}
     lost = tuple(x for x in (restore.lost if restore else ()) if x in known and x not in present)
-    events = events_of(*recorded_in([state]), kept.copies, identity.cluster_id if identity else "")
+    records = recorded_in([state])
+    events = events_of(*records, kept.copies, identity.cluster_id if identity else "")
+    has_rejoins = any(each.kind is EventKind.REJOINED for each in events)
+    if has_rejoins and (answered := asyncio.run(present_id(cluster))):
+        events = events_of(*records, kept.copies, answered)  # another machine may have restored it
     begun = unfinished(state)
     return History(events, kept, cluster.wanted.name, lost, begun.source.name if begun else None)
+
+
+async def present_id(cluster: SelectedCluster) -> str:
+    """Return the cluster ID of a member that has a leader, or "" if none answers."""
+    with suppress(EtcdpilotError):
+        async with open_cluster(cluster.wanted, cluster.state) as context:
+            statuses = known_values((await statuses_of(context.connection)).items())
+            return next((as_hex(x.cluster_id) for x in statuses.values() if x.leader), "")
+    return ""
 
 
 def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
@@ -88,9 +106,17 @@ def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
     )
     events = events_of(recorded, pending, copies, kept.cluster_id)
     if cluster.on_hosts:
+        data = tuple(site.place.data for site in installed_sites(installed))
+        events = [each for each in events if each.copies or is_of_directories(each, data)]
         events += corrections_of(file for member in installed for file in old_files_of(member))
     events.sort(key=lambda event: event.time, reverse=True)
     return History(events, kept, interrupted=pending[-1].successor if pending else None)
+
+
+def is_of_directories(event: UndoEvent, data: tuple[str, ...]) -> bool:
+    """Tell whether an event is of these data directories: a host may have several clusters."""
+    names = (split_name(copy.name) for copy in event.recorded)
+    return any(parts is None or parts[1].startswith(data) for parts in names)
 
 
 def history_of_directory(data_dir: str, kept: KeptCopies, home: Path | None) -> History:
@@ -142,6 +168,8 @@ def summary_of(event: UndoEvent) -> str:
         return f"repair corrected files of {who}"
     if event.kind is EventKind.REJOINED:
         return f"{who} left or rejoined"
+    if event.recorded and not any(split_name(each.name) for each in event.recorded):
+        return f"{event.command} saved the data of {who} before a restore by hand"
     return f"{event.command} replaced the data of {who}"
 
 

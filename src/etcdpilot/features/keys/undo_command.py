@@ -14,14 +14,14 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.conventions import TIMED_OUT
-from etcdpilot.console.groups import flag
+from etcdpilot.console.groups import SPARES_KUBERNETES, flag
 from etcdpilot.console.recovery.backup_stores import key_options, with_keys, with_store
 from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.selecting.options import TOOLS_FOR_COPIES
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
 
@@ -113,6 +113,8 @@ async def carry_out(
     counter = views.Counter(call.wants_json)
     async with past.where.client() as client:
         plan, earlier = await planned(past, client, prefix, revision, options)
+        if past.backup and click.get_current_context().meta.get(SPARES_KUBERNETES):
+            refuse_objects(plan, past.backup)
         if call.prints_text or not (dry_run or call.yes):
             lines = plan_lines(plan, None if dry_run else MOST_SHOWN)
             click.echo("\n".join(lines), err=call.wants_json)
@@ -138,6 +140,17 @@ async def carry_out(
             if saved and not is_agreed:
                 saved.unlink()
     return work, saved
+
+
+def refuse_objects(plan: UndoPlan, copy: str) -> None:
+    """Raise Refused if the plan writes objects of Kubernetes, which refer to each other."""
+    from etcdpilot.model.code_names import NO_WAY_BACK
+    from etcdpilot.model.state.restore_record import REGISTRY_PREFIX
+
+    if any(each.key.startswith(REGISTRY_PREFIX) for each in plan.reversals):
+        how = "To see which objects differ, so that you can create them again with kubectl:"
+        what = "Objects of Kubernetes must not be written past its API server."
+        raise Refused(what, remedy=Remedy(how, Command("backup diff {}", copy)), code=NO_WAY_BACK)
 
 
 def repetition(

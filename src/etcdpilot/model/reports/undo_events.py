@@ -48,7 +48,10 @@ class UndoEvent:
 
     @property
     def source(self) -> KeptCopy | None:
-        """Return the copy to go back to: the best one, or else another with the same writes."""
+        """Return the copy to go back to: the best one, or else another with the same writes.
+
+        If the best one is damaged and no other will do, it is returned for a salvage.
+        """
         readable = [copy for copy in self.copies if not copy.problem]
         if not self.recorded:
             return next(iter(readable), None)
@@ -57,7 +60,8 @@ class UndoEvent:
             if short_name(copy.name) == short_name(best.name):
                 return copy
         complete = (copy for copy in readable if (copy.revision or 0) >= max(best.revision, 1))
-        return max(complete, key=lambda copy: copy.revision or 0, default=None)
+        damaged = (copy for copy in self.copies if short_name(copy.name) == short_name(best.name))
+        return max(complete, key=lambda copy: copy.revision or 0, default=next(damaged, None))
 
     @property
     def missing(self) -> str:

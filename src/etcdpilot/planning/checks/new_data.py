@@ -14,9 +14,10 @@ from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.state.restore_record import MiB, Programs, RestoreSource
 
-DataCheck = Literal["release", "peer URLs", "clients", "quota"]
+DataCheck = Literal["release", "peer URLs", "clients", "quota", "authentication"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,7 @@ class NewData:
     release: tuple[int, int] | None  # the minor release of the members, if that is known
     other_release: str  # says how to give the members a newer release
     clients: Programs  # that the user must stop and start
+    replaces_auth: bool = False  # the present data has authentication enabled
 
 
 def newer_release(new: NewData) -> Iterator[Refusal]:
@@ -93,11 +95,21 @@ def small_quota(new: NewData) -> Iterator[Advice]:
             return
 
 
+def open_to_all(new: NewData) -> Iterator[Advice]:
+    """Warn if the snapshot turns off etcd's authentication."""
+    if new.replaces_auth and not new.source.auth_enabled:
+        yield (
+            f"Authentication is enabled now, but not in {label_of(new.source.name)}. Afterwards every "
+            "client that can connect may read and write all keys, until you enable it again."
+        )
+
+
 CHECKS: Mapping[DataCheck, Callable[[NewData], Iterable[Refusal | Advice]]] = {
     "release": newer_release,
     "peer URLs": unreachable_peers,
     "clients": unprepared_clients,
     "quota": small_quota,
+    "authentication": open_to_all,
 }
 
 

@@ -46,7 +46,10 @@ class RestoreInput(PlanningInput):
             without["clients"] = "No old member serves them."
         release = wanted.version.line if wanted.version else None
         other_release = "Or set etcd.version to a release of etcd {}."
-        return check_new_data(NewData(source, members, release, other_release, clients), without)
+        if source.differences_from(wanted.auth):
+            without["authentication"] = "The differences from the cluster file are listed."
+        new = NewData(source, members, release, other_release, clients, source.auth_was_enabled)
+        return check_new_data(new, without)
 
     def has_restored_data(self, name: str) -> bool:
         """Tell whether this member's host is reachable, and has the restored data in place."""

@@ -131,7 +131,8 @@ def new_data(
     if is_embedded or site.control_planes.names:  # their API servers stop and start with etcd
         clients = replace(clients, kubernetes=False)
     release = known_release(site, survivors) if has_backup else None
-    return NewData(source, tuple(members), release, OTHER_RELEASE, clients)
+    has_auth = any(survivor.source.auth_enabled for survivor in survivors.usable)
+    return NewData(source, tuple(members), release, OTHER_RELEASE, clients, has_auth)
 
 
 def known_release(site: RebuildSite, survivors: ForeignSurvivors) -> tuple[int, int] | None:

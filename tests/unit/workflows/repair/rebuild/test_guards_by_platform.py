@@ -38,6 +38,11 @@ from tests.unit.workflows.repair.runs import asked
 from tests.unit.workflows.stopped_members import request
 
 ALL_OPTIONS = "--rebuild --accept-data-loss --lost new"
+# AuthUserAdd, AuthRoleAdd, AuthUserGrantRole and AuthEnable.
+ENABLING_AUTH = (
+    *(request(1100, b"root", b"x"), request(1200, b"root")),
+    *(request(1104, b"root", b"root"), request(1000)),
+)
 NEW_RUNS = LostMemberProbes({"new": ("h1", "http://new:2380")})
 
 
@@ -96,6 +101,13 @@ async def clients_are_named(broken):
     broken.write([request(4, b"/service/pg/" + name, b"{}") for name in names])
     await broken.rebuild()
     assert "patronictl pause" in broken.told
+
+
+async def authentication(broken):
+    broken.backup = shutil.copy(broken.database(), broken.folder / "member.aside-1")
+    broken.write([*WRITES, *ENABLING_AUTH])
+    await broken.rebuild(ALL_OPTIONS)
+    assert "Authentication is enabled now" in broken.told
 
 
 async def room(broken):
@@ -243,6 +255,7 @@ TABLE = {
     peer_urls: (MANAGED, {EMBEDDED: site.EMBEDDED.without["peer URLs"], DIRECTORY: ONE_MEMBER}),
     quota: (PLATFORMS, {}),
     clients_are_named: (PLATFORMS, {}),
+    authentication: (PLATFORMS, {}),
     room: (PLATFORMS, {}),
     served_revisions: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
     v2_keys: (MANAGED, {EMBEDDED: STOPPED, DIRECTORY: STOPPED}),
