@@ -30,7 +30,8 @@ def note_given_up(
     for copy in copies:
         command = copy.command or (UNDO if is_kept_name(source) else state.command)
         noted_at = copy.noted_at or now
-        new[copy.member] = replace(copy, noted_at=noted_at, command=command, successor=source)
+        successor = copy.successor or source
+        new[copy.member] = replace(copy, noted_at=noted_at, command=command, successor=successor)
     before = state.read(GIVEN_UP)
     others = (x for x in before if x.name or x.member not in (*new, *judged))
     if (after := (*others, *new.values())) != before:

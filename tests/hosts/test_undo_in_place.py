@@ -1,0 +1,51 @@
+"""`undo` in a cluster of somebody else, beside an interruption, damage and authentication."""
+
+import re
+
+import pytest
+
+from lab.support.extent import only_long
+from lab.support.waits import until
+from tests.hosts.broken_cluster import USUAL, Broken
+from tests.hosts.host_option import selecting
+
+pytestmark = [pytest.mark.timeout(1200), only_long]
+
+
+def event_in(output):
+    return re.findall(r"To undo this: etcdpilot undo (\w+)", output)[-1]
+
+
+def undo(site, name, *more):
+    done = site.run("undo", name, "--yes", *selecting(site.hosts), *more)
+    return done.stdout + done.stderr
+
+
+def write(site, key):
+    until(lambda: site.etcdctl(f"put {key} x"), 60)
+
+
+def has(site, key):
+    return site.etcdctl(f"get {key} | grep -qx x")
+
+
+def test_the_cluster_gets_the_data_of_the_named_event(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, USUAL)
+    write(site, "first")
+    site.restart_after(f"dd if=/dev/zero of={USUAL.data}/member/snap/db bs=8k count=1 conv=notrunc")
+    site.wait_for_failure()
+    damaged = event_in(site.repair("--rebuild", "--accept-data-loss"))
+    write(site, "second")
+    with_second = event_in(undo(site, damaged))
+    assert has(site, "first") and not has(site, "second")
+
+    words = ("undo", with_second, "--yes", *selecting(site.hosts))
+    site.run_and_kill("after:7", *words, env={"XDG_STATE_HOME": str(site.folder / "state")})
+    site.expire_locks()
+    assert with_second in site.run("undo", "--yes", *selecting(site.hosts), code=3).stderr
+    assert "An interrupted rebuild comes first" in undo(site, damaged)
+    assert has(site, "first") and not has(site, "second")
+
+    site.enable_authentication()
+    assert "Authentication is enabled now" in undo(site, with_second, "--user", "root:secret")
+    assert has(site, "second")
