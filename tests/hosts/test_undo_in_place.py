@@ -6,7 +6,7 @@ import pytest
 
 from lab.support.extent import only_long
 from lab.support.waits import until
-from tests.hosts.broken_cluster import USUAL, Broken
+from tests.hosts.broken_cluster import USUAL, WIPE, Broken
 from tests.hosts.host_option import selecting
 
 pytestmark = [pytest.mark.timeout(1200), only_long]
@@ -31,9 +31,15 @@ def has(site, key):
 
 def test_the_cluster_gets_the_data_of_the_named_event(three_hosts, tmp_path):
     site = Broken(three_hosts, tmp_path, USUAL)
+    site.stop()
+    for host in site.hosts[1:]:
+        host.run(WIPE)
+    site.repair("--rebuild")  # after which no member can build its database from its WAL alone
     write(site, "first")
-    site.restart_after(f"dd if=/dev/zero of={USUAL.data}/member/snap/db bs=8k count=1 conv=notrunc")
-    site.wait_for_failure()
+    site.stop()
+    for host in site.hosts[:2]:
+        host.run(f"dd if=/dev/zero of={USUAL.data}/member/snap/db bs=8k count=1 conv=notrunc")
+    site.hosts[2].run(f"rm {USUAL.data}/member/wal/*.wal")
     damaged = event_in(site.repair("--rebuild", "--accept-data-loss"))
     write(site, "second")
     with_second = event_in(undo(site, damaged))
