@@ -50,9 +50,9 @@ def note_place(state: LockedState, member: str, path: str, holder: str = "") -> 
 
 
 def interrupted_source(state: StateFolder) -> str | None:
-    """Name the backup or kept copy that an interrupted change has begun to put in place.
+    """Name the data that an interrupted change has begun to put in place.
 
-    Return "" if it uses the data of a member, and None if this machine has no record of it.
+    Return None if this machine has no record of that change.
     """
     copies = state.read(GIVEN_UP)
     return copies[-1].successor if copies else None

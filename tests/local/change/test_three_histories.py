@@ -74,7 +74,7 @@ def test_the_named_history_is_kept_although_another_stopped_one_is_longer(cluste
     ended = cluster.run(*command.split(), "--member", "etcd-1", "--yes")
     keys = cluster.run("kv", "get", "/only/", "--prefix").out
     assert re.findall(r"/only/(\S+)", keys) == ["etcd-1"], ended.out
-    assert set(re.findall(r"etcdpilot restore (etcd-\d):", ended.out)) == {"etcd-0", "etcd-2"}
+    assert set(re.findall(r"back to the data of (etcd-\d):", ended.out)) == {"etcd-0", "etcd-2"}
 
 
 def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
@@ -117,10 +117,8 @@ def test_neither_a_shorter_log_nor_another_password_hides_a_side(tmp_path):
             cluster.run("backup", "save", "long.db", "--member", "etcd-0")
             restored = cluster.run("restore", "long.db", "--yes")
             assert "the data of etcd-1 was not read" in restored.out + restored.err
-            undo = re.search(
-                r"kv undo '' --backup (etcd-1:\S+-rescued)", restored.out + restored.err
-            )
-            cluster.run("kv", "undo", "", "--backup", undo[1], "--only-missing", "--yes")
+            undo = re.search(r"data of etcd-1: \S+ undo (\w+)", restored.out + restored.err)
+            cluster.run("undo", undo[1], "--only-missing", "--yes")
             assert "1" in cluster.run("kv", "get", "/short").out
     finally:
         cluster.close()

@@ -85,12 +85,12 @@ def test_a_member_that_serves_deleted_data_is_not_stopped_but_restored(cluster, 
     assert cluster.members() == before
 
     finding = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
-    copy, *_, convert = finding["commands"]
+    copy, *_, convert, restore = finding["commands"]
     check_call(["sh", "-c", copy["line"]], cwd=cluster.path)
     cluster.run(*convert["argv"][1:])
     cluster.run("kv", "put", "later", "only in deleted files")
     next(tmp_path.rglob("data/member/wal/*.wal")).unlink()
-    said = cluster.run("restore", "before-repair.db", "--yes", "--yes-i-mean", "dev").out
+    said = cluster.run(*restore["argv"][1:], "--yes", "--yes-i-mean", "dev", "--details").out
     assert "from the beginning" in cluster.run("kv", "get", "kept").out
     assert "were not kept" in " ".join(said.split())
     rescued = re.findall(r"etcd-0: (\S+-rescued)", said)[-1]

@@ -98,6 +98,7 @@ def events_of(
         recorded_event(name, copies, kept, is_open=any(each in pending for each in copies))
         for name, copies in by_name.items()
     ]
+    events.sort(key=lambda event: event.recorded[0].is_continued)  # of one change, that is last
     others = [copy for copy in kept if copy.is_set_aside and not is_part_of_any(copy, events)]
     events += unrecorded_events(others, events, present_id)
     return sorted(events, key=lambda event: event.time, reverse=True)

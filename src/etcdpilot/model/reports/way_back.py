@@ -73,6 +73,12 @@ def best_of_each_side(copies: Iterable[GivenUpCopy]) -> list[GivenUpCopy]:
     return best
 
 
+def sides_to_go_back_to(copies: Iterable[GivenUpCopy]) -> list[GivenUpCopy]:
+    """Return the best copy of each history. After a choice between them, not of the chosen one."""
+    best = best_of_each_side(copies)
+    return [each for each in best if not each.is_continued] or best
+
+
 def as_events(copies: Sequence[GivenUpCopy]) -> list[GivenUpCopy]:
     """Give each copy that is set aside the short name of the best one of its history."""
     heads, named = best_of_each_side(copies), []

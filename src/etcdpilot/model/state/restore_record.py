@@ -220,12 +220,17 @@ class GivenUpCopy:
     noted_at: datetime | None = None
     command: str = ""  # that has replaced it; earlier releases did not record that
     event: str = ""  # its short name, once the change has ended
-    successor: str | None = None  # the backup or kept copy that takes its place, or "" for none
+    successor: str | None = None  # the backup, kept copy or member whose data takes its place
 
     @property
     def revision(self) -> int:
         """Return the revision that the data is known to have, or 0."""
         return self.rank[-1] if len(self.rank) > 1 else 0
+
+    @property
+    def is_continued(self) -> bool:
+        """Tell whether the cluster has gone on with the history of this copy."""
+        return self.successor in (self.member, *self.side)
 
     def shares_side(self, other: GivenUpCopy) -> bool:
         """Tell whether both are the same kept copy, or copies of members that share one history."""

@@ -340,7 +340,9 @@ class QuorumRecovery:
             read = self.collector
             old_data = sides_of_survivors(read.usable, read.logs_left_out, read.old.id)
             examined = [survivor.name for survivor in read.usable]
-            note_given_up(context.state, old_data, context.clock.now(), judged=examined)
+            logs = self.restore.source.old_logs
+            used = logs.member if logs else ""
+            note_given_up(context.state, old_data, context.clock.now(), examined, used)
             keyring = Keyring.of(context.wanted, context.state)
             self.collector.save_given_up(keyring, context.wanted.name)
         note_restore(context.state, self.restore)

@@ -18,7 +18,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.kept_copies import split_name
-from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_restore
+from etcdpilot.model.reports.way_back import WayBack, by_restore, sides_to_go_back_to
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.clock import SystemClock
@@ -316,7 +316,7 @@ def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:
     This clears their record, so that they are shown once, unless the run is dry or the state
     locked.
     """
-    copies = best_of_each_side(StateFolder(root).read(GIVEN_UP))
+    copies = sides_to_go_back_to(StateFolder(root).read(GIVEN_UP))
     if copies and not IS_DRY_RUN.get():
         with suppress(Busy), locked(StateFolder(root), "restore", SystemClock().now()) as state:
             close_given_up(state)

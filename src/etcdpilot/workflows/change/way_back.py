@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.way_back import best_of_each_side, by_repair, by_restore
+from etcdpilot.model.reports.way_back import by_repair, by_restore, sides_to_go_back_to
 from etcdpilot.state.given_up import close_given_up, note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun, last_restore
@@ -85,7 +85,7 @@ def show_way_back(context: LockedContext, dialog: Dialog) -> None:
 
     It is a `restore` for a cluster with a cluster file, and a `repair` for an external one.
     """
-    copies = best_of_each_side(context.state.read(GIVEN_UP))
+    copies = sides_to_go_back_to(context.state.read(GIVEN_UP))
     if copies and context.wanted.has_hosts:
         dialog.show_way_back([by_restore(each, still_lost(context)) for each in copies])
     elif copies:

@@ -14,7 +14,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.kept_copies import kept_name
-from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_repair
+from etcdpilot.model.reports.way_back import WayBack, by_repair, sides_to_go_back_to
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.state.written_cluster import WrittenCluster
@@ -104,7 +104,7 @@ class RepairReport:
     @property
     def ways_back(self) -> list[WayBack]:
         """Return the commands that lead back to the best copy of each given-up history."""
-        return [self.way_to(each) for each in best_of_each_side(self.given_up)]
+        return [self.way_to(each) for each in sides_to_go_back_to(self.given_up)]
 
     def note_step(self, step: Step) -> None:
         """Record a finished step among the changes, and where it has kept old files."""

@@ -89,7 +89,7 @@ async def rebuild_in_place(
                 # Stage the new files. Then nothing may have run, and no lost member may be back.
                 async with steps.taking(VolumeAction.STAGE):
                     old_data = sides_of_survivors(choice.survivors.usable)
-                    note_given_up(state, old_data, datetime.now(UTC), members, run.backup or "")
+                    note_given_up(state, old_data, datetime.now(UTC), members, chooser.source_name)
                     stamp = await files.stage(choice.new, chooser.disks, at_stop)
                     await chooser.left_out.require_still_lost()
                     now = await files.look(members)

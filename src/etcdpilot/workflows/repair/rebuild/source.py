@@ -142,6 +142,11 @@ class Chooser:
         return Choice(survivors, new, left_out, stored, data.clients)
 
     @property
+    def source_name(self) -> str:
+        """Name the user's backup, or else the member whose data is used."""
+        return self.run.backup or (self.decision.member.name if self.decision.member else "")
+
+    @property
     def disks(self) -> Disks:
         """Return the check of the room beside the members' data."""
         return Disks(self.site.members, self.run.backup or "", self.site.prune)
