@@ -93,7 +93,7 @@ def rename_without_contents(places, old, new, real=disk.rename):
 
 
 DEFECTS = {
-    "printed no way back": (WRONG_BACKUP, way_back, "best_of_each_side", lambda _: []),
+    "printed no way back": (WRONG_BACKUP, way_back, "sides_to_go_back_to", lambda _: []),
     "leaves writes out": (WRONG_BACKUP, UndoEvent, "source", property(copy_that_is_behind)),
     "destroyed the last copy": (PUT_BACK, disk, "rename", rename_without_contents),
     "No copy in `backup list`": (RENAMED, disk.Disk, "visible", {}),

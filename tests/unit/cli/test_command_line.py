@@ -38,7 +38,6 @@ def test_the_version_is_printed_by_the_usual_option() -> None:
         (["get", "hello"], "kv get"),
         (["list"], "member list or backup list"),
         (["kv", "delete"], "del"),
-        (["kv", "list"], "ls"),
         (["snapshot", "save"], "backup"),
         (["backup", "restore"], "etcdpilot restore"),
         (["lease", "list"], "ctl lease"),

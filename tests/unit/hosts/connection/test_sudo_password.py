@@ -20,6 +20,12 @@ from etcdpilot.hosts.connection.sudo_password import SudoPassword, password_for
 from etcdpilot.libs import prompts
 
 
+@pytest.fixture(autouse=True)
+def no_timer():
+    """Another test may have run `upkeep run --scheduled` in this process."""
+    IS_TIMER.set(False)
+
+
 @pytest.fixture
 def file(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))

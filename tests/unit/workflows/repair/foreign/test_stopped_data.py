@@ -90,8 +90,8 @@ async def test_a_directory_that_has_just_changed_is_watched(
         await StoppedByUser(data, owner).stop("m1")
 
 
-def salvaged(*alarms, damage=()):
-    return Mock(usable=[Mock(source=Mock(alarms=alarms))], damage=damage)
+def salvaged(*alarms, damaged=()):
+    return Mock(usable=[Mock(source=Mock(alarms=alarms))], damaged=damaged)
 
 
 @cases(
@@ -107,8 +107,8 @@ def salvaged(*alarms, damage=()):
         "sound, on request": (salvaged(), "--rebuild", None, True),
         "sound, with a backup": (salvaged(), "", "old.db", True),
         "an alarm": (salvaged("NOSPACE"), "", None, True),
-        "damaged": (salvaged(damage={"m1": ("its WAL",)}), "", None, True),
-        "empty": (Mock(usable=[], damage={}), "", None, True),
+        "damaged": (salvaged(damaged={"m1"}), "", None, True),
+        "empty": (Mock(usable=[], damaged=()), "", None, True),
     },
 )
 async def test_sound_data_is_rebuilt_only_on_request(
