@@ -13,7 +13,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-PROMPT = re.compile(r"(\[y/N\]|\[\d+\]|to confirm|HOST|on the hosts): $")
+# While one host asks for sudo's password, --verbose may go on printing about the others.
+PROMPT = re.compile(rb"(\[y/N\]|\[\d+\]|to confirm|HOST): $|password for \S+ on the hosts: ")
 CONTROL = re.compile(r"(\x1b\[[?\d;]*[A-Za-z]|[\r\n])")
 # No line is wrapped, because the lengths of paths and numbers differ from run to run.
 SETTINGS = {"TERM": "xterm", "NO_COLOR": "1", "COLUMNS": "2000"}
@@ -64,14 +65,14 @@ class TerminalSession:
 
 def converse(terminal: int, answers: list[str]) -> str:
     """Answer each prompt until the command ends. Return all that it has written."""
-    output, deadline = b"", time.monotonic() + PATIENCE
+    output, answered, deadline = b"", 0, time.monotonic() + PATIENCE
     while select.select([terminal], [], [], max(0, deadline - time.monotonic()))[0]:
         try:
             output += os.read(terminal, 65536)
         except OSError:  # the other side is closed
             return output.decode()
-        text = output.decode(errors="replace")
-        if PROMPT.search(text):
+        if PROMPT.search(output, answered):
+            text, answered = output.decode(errors="replace"), len(output)
             assert answers, f"It asks one more question:\n{screen_after(text)}"
             os.write(terminal, f"{answers.pop(0)}\n".encode())
     raise AssertionError(f"It has not ended:\n{screen_after(output.decode())}")
