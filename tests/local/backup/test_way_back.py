@@ -54,5 +54,5 @@ def test_another_copy_stands_in_and_a_colleague_needs_no_record(folder):
     record.with_suffix(".away").rename(record)
 
     shutil.rmtree(way["copy"].partition(":")[2])
-    assert "is gone" in folder.run("undo", way["name"], "--yes").out
+    assert "was not found" in folder.run("undo", way["name"], "--yes").out
     assert keys(folder) == {"/app/lost"}
