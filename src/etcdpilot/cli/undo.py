@@ -186,7 +186,7 @@ def copy_to_go_back_to(event: UndoEvent, history: History) -> str:
             code=NO_WAY_BACK,
         )
     if event.missing:
-        other = source.member or source.name
+        other = source.kept.member or source.name
         say(wrapped("! ", clean(f"{event.missing} was not found. {other} has the same writes.")))
     for copy in event.copies:
         if copy.problem and not event.recorded:
@@ -203,7 +203,7 @@ def nothing_replaced(heading: str, event: UndoEvent, history: History) -> Refuse
     """Say what a rejoin or a correction has kept, and where. Neither is undone."""
     from etcdpilot.model.reports.undo_events import EventKind
 
-    kept = [f"    {copy.member}: {copy.path}" for copy in event.copies]
+    kept = [f"    {copy.kept.member}: {copy.kept.path}" for copy in event.copies]
     why = "The cluster kept its data, so there is nothing to go back to. The old files are here:"
     compare = None
     if event.kind is EventKind.CORRECTED:

@@ -56,7 +56,7 @@ class LossCause:
 
 @dataclass(frozen=True, slots=True)
 class ListedCopy:
-    """None and "" mean not known."""
+    """Is the row of one copy in a `LossReport`. None and "" mean not known."""
 
     name: str
     origin: CopyOrigin

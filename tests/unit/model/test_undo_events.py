@@ -5,17 +5,18 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcdpilot.model.reports.kept_copies import SET_ASIDE, KeptCopy, short_name
+from etcdpilot.model.reports.kept_copies import SET_ASIDE, short_name
 from etcdpilot.model.reports.undo_events import EventKind, events_of
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
+from tests.unit.kept_copies import kept_copy
 
 NOON = datetime(2026, 3, 14, 12, tzinfo=UTC)
 
 
-def kept(member, minute=0, revision=9, cluster_id="old", **changes):
+def kept(member, minute=0, revision=9, cluster_id="old", reason=SET_ASIDE, **changes):
     path, time = f"/data.aside-{minute}", NOON + timedelta(minutes=minute)
-    copy = KeptCopy(member, path, "", time, SET_ASIDE, revision, cluster_id=cluster_id)
+    copy = kept_copy(member, path, "", reason, time=time, revision=revision, cluster_id=cluster_id)
     return replace(copy, **changes)
 
 
@@ -45,7 +46,7 @@ def recorded(*sides):
 def test_another_copy_stands_in_only_if_it_has_the_same_writes(copies, source):
     (event,) = events_of(recorded("bac"), (), copies, "new")
     assert event.name == short_name(kept("b").name)
-    assert (event.source and event.source.member) == source
+    assert (event.source and event.source.kept.member) == source
     assert bool(event.missing) is (source != "b")
 
 
@@ -58,7 +59,8 @@ def test_no_copy_of_another_side_stands_in():
 
 
 def test_a_copy_keeps_its_name_if_it_moves_with_its_directory():
-    moved = kept("b", path="/other.aside-5/data.aside-0")
+    copy = kept("b")
+    moved = copy.kept_at(replace(copy.kept, path="/other.aside-5/data.aside-0"))
     (event,) = events_of(recorded("b"), (), [moved], "new")
     assert event.source == moved and not event.missing
 

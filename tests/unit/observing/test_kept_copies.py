@@ -89,7 +89,7 @@ def site_in(folder, script="", wal="", run=RUN, others=()):
 def listed(site):
     kept = asyncio.run(copies_at([site]))
     assert not kept.unexamined
-    return kept.copies
+    return kept.newest_first()
 
 
 def fetched_revision(site, name):
@@ -130,7 +130,7 @@ def test_a_copy_is_listed_once_and_fetched_with_its_wal(tmp_path, script, path, 
     before = {each: each.stat().st_ctime_ns for each in tmp_path.rglob("*")}
     (copy,) = listed(site)
     assert (copy.name, copy.revision, copy.is_estimate) == (f"a:{tmp_path}/{path}", 6, False)
-    assert not {site.place.snap, site.place.wal, site.place.data}.intersection(copy.parts)
+    assert not {site.place.snap, site.place.wal, site.place.data}.intersection(copy.kept.parts)
     assert fetched_revision(site, copy.name) == 6
     assert {each: each.stat().st_ctime_ns for each in tmp_path.rglob("*")} == before
 
@@ -147,7 +147,7 @@ def test_live_data_staging_and_backups_are_no_copies(tmp_path):
     site = site_in(tmp_path, script, others=[f"{tmp_path}/known"])
     with (tmp_path / "etcd.running/member/snap/db").open() as database:
         fcntl.flock(database, fcntl.LOCK_EX)
-        assert [each.path for each in listed(site)] == []
+        assert [each.kept.path for each in listed(site)] == []
 
 
 def test_a_stopped_member_with_a_separate_wal_is_no_copy_of_its_neighbour(tmp_path):

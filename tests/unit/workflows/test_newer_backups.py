@@ -10,8 +10,9 @@ from etcdpilot.workflows.backup.losses import with_newer_backups
 from etcdpilot.workflows.context.stored_copies import RECORDED
 
 NOW, HOUR = datetime(2030, 1, 7, tzinfo=UTC), timedelta(hours=1)
-BEFORE_ROLLBACK = SimpleNamespace(name="before", revision=24, taken_at=NOW - 2 * HOUR, keys=1)
-AFTER_ROLLBACK = SimpleNamespace(name="after", revision=9, taken_at=NOW - HOUR, keys=1)
+ALIKE = {"keys": 1, "size": 4096, "cluster_id": 7}
+BEFORE_ROLLBACK = SimpleNamespace(name="before", revision=24, taken_at=NOW - 2 * HOUR, **ALIKE)
+AFTER_ROLLBACK = SimpleNamespace(name="after", revision=9, taken_at=NOW - HOUR, **ALIKE)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy
 from etcdpilot.model.reports.pruned_copies import (
     Hold,
     JudgedCopy,
@@ -24,7 +23,9 @@ from etcdpilot.observing.starts.kept_layout import (
 )
 from etcdpilot.workflows.backup.prune_copies import CopyPruner
 from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.kept_copies import with_earlier_clusters
+from tests.unit.kept_copies import kept_copy
 
 
 def judged(lost, path="/etcd/member.bak", hold=None, v2_keys=0, changed=0, **facts):
@@ -32,7 +33,7 @@ def judged(lost, path="/etcd/member.bak", hold=None, v2_keys=0, changed=0, **fac
         lost=lost, changed=changed, keys_before=9, revision_before=1, revision_after=5
     )
     counts = Unknown("no space left") if lost is None else Known(keys)
-    return JudgedCopy(KeptCopy("a", path, **facts), counts, hold, v2_keys=v2_keys)
+    return JudgedCopy(kept_copy("a", path, **facts), counts, hold, v2_keys=v2_keys)
 
 
 def test_v2_keys_and_a_higher_revision_count_without_a_comparison():
@@ -62,7 +63,7 @@ def test_an_answer_covers_only_the_loss_that_was_shown():
 )
 def test_what_may_be_anything_needs_its_name(copy, needs_name):
     site = CopySite.at(None, MemberLocation("a", {}, "/etcd", LogSource()))
-    assert CopyPruner(KeptCopies(), [site], None).needs_name(copy) is needs_name
+    assert CopyPruner(Inventory(), [site], None).needs_name(copy) is needs_name
 
 
 def test_only_whole_words_make_an_old_name():
@@ -78,8 +79,8 @@ def test_the_name_of_a_copy_tells_what_has_renamed_it():
 def test_only_an_id_that_the_cluster_never_had_makes_a_copy_that_of_an_earlier_one():
     present, former = SimpleNamespace(cluster_id="a"), SimpleNamespace(cluster_id="b")
     state = SimpleNamespace(identity=lambda: present, former=lambda: [former])
-    copies = [KeptCopy("m", "/x", reason=BY_DESTROY, cluster_id=x) for x in ("a", "b", "", "c")]
-    reasons = [each.reason for each in with_earlier_clusters(copies, state)]
+    copies = [kept_copy("m", "/x", reason=BY_DESTROY, cluster_id=x) for x in ("a", "b", "", "c")]
+    reasons = [each.kept.reason for each in with_earlier_clusters(copies, state)]
     assert reasons == [BY_DESTROY, BY_DESTROY, BY_DESTROY, OF_EARLIER_CLUSTER]
     state.identity = lambda: None
     assert [*with_earlier_clusters(copies, state)] == copies

@@ -21,7 +21,8 @@ from etcdpilot.console.text import clean, columns
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, split_name
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.units import size, time_text
@@ -34,7 +35,13 @@ from etcdpilot.workflows.context.copy_sites import (
     installed_sites,
     sites_of,
 )
-from etcdpilot.workflows.context.kept_copies import copies_at, copies_in_state, fetched_copy
+from etcdpilot.workflows.context.inventory import Inventory
+from etcdpilot.workflows.context.kept_copies import (
+    copies_at,
+    copies_in_state,
+    fetched_copy,
+    only_in_state,
+)
 from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
@@ -77,7 +84,7 @@ def directory_site(path: str, wal_dir: str | None) -> CopySite:
     return CopySite.at(LocalMachine().run, place, (each.data for each in installed))
 
 
-def without_hosts(cluster: SelectedCluster) -> KeptCopies | None:
+def without_hosts(cluster: SelectedCluster) -> Inventory | None:
     """Return the whole list if there is no host to ask, as after the loss of the site."""
     wanted, unexamined = cluster.wanted, {}
     if wanted.has_hosts:
@@ -86,12 +93,12 @@ def without_hosts(cluster: SelectedCluster) -> KeptCopies | None:
             if is_known or wanted.abilities.lives_in_its_folder:
                 return None
         unexamined = {"the hosts": NOT_BUILT}
-    return KeptCopies().plus(copies_in_state(cluster.state), unexamined)
+    return only_in_state(cluster.state, unexamined)
 
 
 async def selected_copies(
     call: Invocation, data_dir: str | None = None, wal_dir: str | None = None, tools_image: str = ""
-) -> KeptCopies:
+) -> Inventory:
     """List the copies. What cannot be reached is named in the result."""
     cluster = None if data_dir else call.choose_cluster()
     seconds = scaled(LOGIN_SECONDS)
@@ -102,19 +109,23 @@ async def selected_copies(
     except EtcdpilotError as error:
         if cluster is None or isinstance(cluster, ExternalCluster):
             raise
-        unexamined = dict.fromkeys(sorted(cluster.wanted.names), error.summary)
-        return KeptCopies().plus(copies_in_state(cluster.state), unexamined)
+        return only_in_state(cluster.state, dict.fromkeys(cluster.wanted.names, error.summary))
     if not isinstance(cluster, ExternalCluster) or cluster.state:
         return kept
     # Without a cluster file, there is a state directory for each ID that the cluster has had.
-    ids = {each.cluster_id for each in kept.copies if each.cluster_id}
     with suppress(EtcdpilotError, TimeoutError):
         async with asyncio.timeout(seconds), opened(cluster, cluster) as context:
-            kept = replace(kept, cluster_id=context.identity.cluster_id)
-            ids.add(kept.cluster_id)
-    files = (copy for each in ids for copy in copies_in_state(state_home() / "clusters" / each))
+            kept.cluster_ids = (context.identity.cluster_id,)
+    for cluster_id in known_ids(kept):
+        kept.add_kept(copies_in_state(state_home() / "clusters" / cluster_id))
     unread = dict(cluster.on_hosts.unread_hosts) if cluster.on_hosts else {}
-    return kept.plus(files, unread if sites else {"the cluster": NO_HOSTS})
+    kept.unexamined |= unread if sites else {"the cluster": NO_HOSTS}
+    return kept
+
+
+def known_ids(kept: Inventory) -> set[str]:
+    """Return the present cluster ID and those of the kept copies, as far as they are known."""
+    return {*kept.cluster_ids, *(copy.cluster_id for copy in kept.copies.values())} - {""}
 
 
 @asynccontextmanager
@@ -136,29 +147,31 @@ async def selected_copy(
         yield data
 
 
-def kept_text(kept: KeptCopies) -> str:
+def kept_text(kept: Inventory) -> str:
     head = ("kept since", "revision", "size", "reason", "name")
-    lines = ["Kept copies:", columns(head, map(cells_of, kept.copies[::-1]))] if kept.copies else []
-    lines += [clean(f"! {each.name}: {each.problem}") for each in kept.copies if each.problem]
+    copies = kept.newest_first()
+    lines = ["Kept copies:", columns(head, map(cells_of, copies[::-1]))] if copies else []
+    lines += [clean(f"! {each.name}: {each.problem}") for each in copies if each.problem]
     lines += [
         clean(f"! Not searched for kept copies: {x}. {y}") for x, y in kept.unexamined.items()
     ]
     return "\n".join(lines) or "No kept copies."
 
 
-def cells_of(copy: KeptCopy) -> tuple[str, ...]:
+def cells_of(copy: DataCopy) -> tuple[str, ...]:
     revision = f"about {copy.revision}" if copy.is_estimate else str(copy.revision or "?")
     used = "?" if copy.size is None else size(copy.size)
-    return time_text(copy.time) if copy.time else "?", revision, used, copy.reason, copy.name
+    return time_text(copy.time) if copy.time else "?", revision, used, copy.kept.reason, copy.name
 
 
-def kept_document(kept: KeptCopies) -> dict[str, Any]:
+def kept_document(kept: Inventory) -> dict[str, Any]:
     unsearched = [{"member": name, "why": why} for name, why in kept.unexamined.items()]
-    return {"kept_copies": [*map(copy_document, kept.copies[::-1])], "not_searched": unsearched}
+    copies = [copy_document(copy) for copy in reversed(kept.newest_first())]
+    return {"kept_copies": copies, "not_searched": unsearched}
 
 
-def copy_document(copy: KeptCopy) -> dict[str, Any]:
-    where = fields_of(copy, "name", "member", "host", "path", "wal")
-    what = fields_of(copy, "time", "reason", "revision", "size", "cluster_id", "problem")
+def copy_document(copy: DataCopy) -> dict[str, Any]:
+    where = fields_of(copy.kept, "name", "member", "host", "path", "wal", "reason")
+    what = fields_of(copy, "time", "revision", "size", "cluster_id", "problem")
     known = {name: None if value == "" else value for name, value in (where | what).items()}
     return known | {"revision_is_estimate": copy.is_estimate}

@@ -160,8 +160,9 @@ def copy_lines(judged: JudgedCopy) -> Iterator[str]:
     time, revision, used, reason, name = cells_of(judged.copy)
     yield f"{'keep  ' if judged.hold else 'delete'}  {name}"
     details = [f"{used}, revision {revision}, kept since {time} ({reason})"]
-    if judged.copy.path.startswith("/"):
-        outside = (x for x in judged.copy.parts if not f"{x}/".startswith(f"{judged.copy.path}/"))
+    place = judged.copy.kept
+    if place.path.startswith("/"):
+        outside = (x for x in place.parts if not f"{x}/".startswith(f"{place.path}/"))
         details += (f"It includes {each}" for each in outside)
     if isinstance(judged.counts, Known):
         lines = judged.counts.value.lines(("only here", "with another value", ""))
@@ -189,7 +190,7 @@ def result_text(shown: CopyPruning, result: CopyPruning) -> Remedy:
             lines.append(f"{after.copy.name} has other files too, which stay.")
     deleted = [each for each in result.copies if each.is_deleted]
     lines.append(f"Deleted {amount_of(deleted)}.")
-    if any(claim_name(each.copy) for each in deleted):
+    if any(claim_name(each.copy.kept) for each in deleted):
         lines.append("A volume with the reclaim policy Retain outlasts its claim.")
     return Remedy(*map(clean, lines))
 

@@ -12,14 +12,15 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.backups.source import statuses_of
-from etcdpilot.console.recovery.kept_copies import copy_document, selected_copies
+from etcdpilot.console.recovery.kept_copies import copy_document, known_ids, selected_copies
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, columns
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values
-from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, split_name
+from etcdpilot.model.reports.copies import UNREAD, DataCopy
+from etcdpilot.model.reports.kept_copies import KeptPlace, split_name
 from etcdpilot.model.reports.undo_events import EventKind, UndoEvent, corrections_of, events_of
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.sentences import listed
@@ -32,6 +33,7 @@ from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
 from etcdpilot.state.restores import last_restore, unfinished
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import installed_sites
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.kept_copies import copies_in_state
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
@@ -43,7 +45,7 @@ class History:
     """Holds the events of one cluster, the newest first, and what going back needs besides."""
 
     events: Sequence[UndoEvent]
-    kept: KeptCopies
+    kept: Inventory
     cluster: str = ""  # its name, if it has a cluster file
     lost: tuple[str, ...] = ()  # members that the last restore has left out, until replaced
     interrupted: str | None = None  # the source of a change that is not finished
@@ -62,18 +64,18 @@ def history_of(
     return history_with_file(cluster, kept)
 
 
-def history_with_file(cluster: SelectedCluster, kept: KeptCopies) -> History:
+def history_with_file(cluster: SelectedCluster, kept: Inventory) -> History:
     """Read the state directory of a cluster file."""
     state = state_of(cluster.wanted, cluster.state)
     identity, restore = state.identity(), last_restore(state)
     present = dict(identity.member_ids) if identity else {}
     known = {*cluster.wanted.names, *cluster.wanted.former_names}
     lost = tuple(x for x in (restore.lost if restore else ()) if x in known and x not in present)
-    records = recorded_in([state])
-    events = events_of(*records, kept.copies, identity.cluster_id if identity else "")
+    records, copies = recorded_in([state]), kept.newest_first()
+    events = events_of(*records, copies, identity.cluster_id if identity else "")
     has_rejoins = any(each.kind is EventKind.REJOINED for each in events)
     if has_rejoins and (answered := asyncio.run(present_id(cluster))):
-        events = events_of(*records, kept.copies, answered)  # another machine may have restored it
+        events = events_of(*records, copies, answered)  # another machine may have restored it
     begun = unfinished(state)
     return History(events, kept, cluster.wanted.name, lost, begun.source.name if begun else None)
 
@@ -87,16 +89,14 @@ async def present_id(cluster: SelectedCluster) -> str:
     return ""
 
 
-def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
+def history_without_file(cluster: ExternalCluster, kept: Inventory) -> History:
     """Read the records that this machine has for these hosts, and for each ID of the cluster."""
     installed = replace(cluster, user=None).config().installed
     places = {(each.host, each.manager.namespace) for each in installed}
     states = [state_of_host(host, None, namespace) for host, namespace in places]
-    copies = [*kept.copies]
     for state in states:  # the old data of k3s, RKE2 and k0s is kept there
-        copies += copies_in_state(state.root)
-    ids = {copy.cluster_id for copy in copies} | {kept.cluster_id}
-    states += (StateFolder(state_home() / "clusters" / each) for each in ids if each)
+        kept.add_kept(copies_in_state(state.root))
+    states += (StateFolder(state_home() / "clusters" / each) for each in known_ids(kept))
     if cluster.state:
         states.append(StateFolder(cluster.state))
     names = {each.name for each in installed}
@@ -104,7 +104,7 @@ def history_without_file(cluster: ExternalCluster, kept: KeptCopies) -> History:
         [copy for copy in records if copy.member in names or names.intersection(copy.side)]
         for records in recorded_in(states)
     )
-    events = events_of(recorded, pending, copies, kept.cluster_id)
+    events = events_of(recorded, pending, kept.newest_first(), next(iter(kept.cluster_ids), ""))
     if cluster.on_hosts:
         data = tuple(site.place.data for site in installed_sites(installed))
         events = [each for each in events if each.copies or is_of_directories(each, data)]
@@ -119,9 +119,9 @@ def is_of_directories(event: UndoEvent, data: tuple[str, ...]) -> bool:
     return any(parts is None or parts[1].startswith(data) for parts in names)
 
 
-def history_of_directory(data_dir: str, kept: KeptCopies, home: Path | None) -> History:
+def history_of_directory(data_dir: str, kept: Inventory, home: Path | None) -> History:
     """Read the record of this machine. Only the user knows the member, so the paths count."""
-    paths = {copy.path for copy in kept.copies}
+    paths = {copy.kept.path for copy in kept.copies.values()}
     recorded, pending = recorded_in([state_of_host("", home, "")])
     members = {}
     for copy in (*recorded, *pending):
@@ -132,7 +132,10 @@ def history_of_directory(data_dir: str, kept: KeptCopies, home: Path | None) -> 
         [copy for copy in records if copy.name.partition(":")[2] in members]
         for records in (recorded, pending)
     )
-    copies = [replace(copy, member=members.get(copy.path, copy.member)) for copy in kept.copies]
+    copies = []
+    for found in kept.newest_first():
+        member = members.get(found.kept.path, found.kept.member)
+        copies.append(found.kept_at(replace(found.kept, member=member)))
     events = events_of(recorded, pending, copies, "")
     return History(events, kept, interrupted=pending[-1].successor if pending else None)
 
@@ -151,18 +154,19 @@ def recorded_in(states: Sequence[StateFolder]) -> tuple[list[GivenUpCopy], list[
     return recorded, pending
 
 
-def old_files_of(member: InstalledMember) -> Iterator[KeptCopy]:
+def old_files_of(member: InstalledMember) -> Iterator[DataCopy]:
     """Yield the old versions that corrections have kept beside the files of a member."""
     for folder in {posixpath.dirname(file.path) for file in member.files}:
         with suppress(OSError, EtcdpilotError):
             for name in sorted(member.machine.names(folder)):
                 if name.startswith(".") and ".aside-" in name and (time := time_in_name(name)):
-                    yield KeptCopy(member.name, f"{folder}/{name}", member.host, time)
+                    place = KeptPlace(member.name, f"{folder}/{name}", member.host)
+                    yield replace(UNREAD.kept_at(place), time=time)
 
 
 def summary_of(event: UndoEvent) -> str:
     """Say what an event has done."""
-    members = {each.member for each in event.recorded} | {each.member for each in event.copies}
+    members = {each.member for each in event.recorded} | {x.kept.member for x in event.copies}
     who = listed(tuple(sorted(filter(None, members))))
     if event.kind is EventKind.CORRECTED:
         return f"repair corrected files of {who}"

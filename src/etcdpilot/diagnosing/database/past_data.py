@@ -31,8 +31,8 @@ from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
+    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.kept_copies import KeptCopy
     from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
     from etcdpilot.model.spec.backups import BackupMark
 
@@ -199,7 +199,8 @@ def was_of_cluster(
     It is if its member list has a majority of the present founders, or as many `holders` have one.
     """
     assert start.origin is not None
-    founders, former = start.origin.founders, dict(nearby.members)
+    founders = start.origin.founders
+    former = {member.id: member.name for member in nearby.copy.members}
     names = {member.entry.id: member.entry.name for member in evidence.members if member.entry}
     shared = sum(each in former or names.get(each) in former.values() for each in founders)
     return max(shared, holders) >= majority(len(founders))
@@ -273,11 +274,9 @@ def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
         )
     entries = [member.entry for member in evidence.members if member.entry]
     ids, names = {entry.id for entry in entries}, {entry.name for entry in entries}
-    named = ((member_id, member) for member_id, member in nearby.members if member)
-    others = tuple(
-        sorted(member for id_, member in named if id_ not in ids and member not in names)
-    )
-    if others and len(nearby.members) > 1:
+    named = (member for member in nearby.copy.members if member.name)
+    others = tuple(sorted(x.name for x in named if x.id not in ids and x.name not in names))
+    if others and len(nearby.copy.members) > 1:
         return Remedy(
             f"That data is of a cluster with {listed(others)}, which may still serve its keys. "
             "Change nothing yet. Name all hosts:",
@@ -371,7 +370,7 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
     )
 
 
-def copies_of_unknown_age(starts: Sequence[DataStart]) -> list[KeptCopy]:
+def copies_of_unknown_age(starts: Sequence[DataStart]) -> list[DataCopy]:
     """Return the copies beside members whose WAL no longer shows how their data began."""
     copies = []
     for start in starts:

@@ -10,7 +10,7 @@ from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.pruned_copies import Hold
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.rebuild_record import ACCEPTED_MARK, JOIN_MARK, REBUILD_FILE
@@ -50,21 +50,21 @@ class GuardAnswer:
 
 
 async def inspect_files(
-    run: RunScript, copy: KeptCopy, members: Iterable[MemberLocation]
+    run: RunScript, copy: KeptPlace, members: Iterable[MemberLocation]
 ) -> GuardAnswer:
     """Tell whether the copy must stay. Raises HostFailed."""
     return parse_answer(await run(f"reading {copy.path}", GUARDS, *arguments(copy, "", members)))
 
 
 async def delete_files(
-    run: RunScript, copy: KeptCopy, members: Iterable[MemberLocation], fingerprint: str
+    run: RunScript, copy: KeptPlace, members: Iterable[MemberLocation], fingerprint: str
 ) -> GuardAnswer:
     """Ask all guards again, and delete the copy if none holds it. Raises HostFailed."""
     words = arguments(copy, fingerprint, members)
     return parse_answer(await run(f"deleting {copy.path}", DELETE_KEPT, *words))
 
 
-def arguments(copy: KeptCopy, fingerprint: str, members: Iterable[MemberLocation]) -> list[str]:
+def arguments(copy: KeptPlace, fingerprint: str, members: Iterable[MemberLocation]) -> list[str]:
     live = (path for each in members for path in (each.data, each.wal))
     parts = "\n".join(each for each in copy.parts if each.isprintable())
     return [copy.path, parts, fingerprint, *live]

@@ -7,25 +7,32 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
+from datetime import datetime
 from enum import Enum
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.reports.kept_copies import NOT_KEPT, KeptPlace
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, MemberLocation
 from etcdpilot.model.state.member_state import majority
 
+if TYPE_CHECKING:
+    from etcdpilot.libs.wal.summary import EntryMark
+
 
 class CopyKind(Enum):
-    """Says where a copy of the data is: at a member, in a backup, or in recorded changes."""
+    """Says where a copy of the data is: at a member, in a backup, or set aside."""
 
     MEMBER = "member"
     RETURNED = "returned member"  # with the data from before a restore or recovery
     BACKUP = "backup"  # also a snapshot that k3s or RKE2 has saved
     RECORDING = "recorded changes"
+    KEPT = "kept"  # no member uses it any more
 
     @property
     def has_log(self) -> bool:
@@ -35,7 +42,11 @@ class CopyKind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class DataCopy:
-    """Describes one copy of the data, by a member's answers or by files. None and "": not known."""
+    """Describes any copy of the data, as far as it was read. None and "" mean not known.
+
+    A listing gives its name, time and size. A manifest, a member's answer or the head of a database
+    adds the IDs and the revision, and the WAL adds the log.
+    """
 
     name: str
     cluster_id: str
@@ -57,6 +68,15 @@ class DataCopy:
     is_detached: bool = False  # its member runs on other files: they were deleted or moved
     has_no_write: bool = False
     is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
+    time: datetime | None = None  # when it was saved, set aside, or last written
+    size: int | None = None  # in bytes
+    kept: KeptPlace = NOT_KEPT
+    reference: str = ""  # the name that `backup diff` takes for a backup or a kept copy
+    note: str = ""  # for a table of copies
+    problem: str = ""  # why it could not be read
+    auth_revision: int | None = None
+    is_estimate: bool = False  # the revision depends on keys that were not read
+    last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
     # What a search for its newest keys has shown, by the name of the copy that was searched.
     samples: Mapping[str, Relation] = field(default_factory=dict)
     lack_its_puts: frozenset[str] = frozenset()  # those that never had the next keys of its WAL
@@ -90,12 +110,19 @@ class DataCopy:
             has_no_write=data.has_no_write,
         )
 
+    def kept_at(self, place: KeptPlace) -> DataCopy:
+        """Return it as the kept copy at this place, which gives it its name."""
+        return replace(self, name=place.name, reference=place.name, kind=CopyKind.KEPT, kept=place)
+
     def may_share_lineage(self, other: DataCopy) -> bool:
         """Tell whether both may be of one cluster: their cluster IDs are equal, or one is unknown.
 
         A restore changes the ID. Equal IDs are no proof of the same history.
         """
         return len({self.cluster_id, other.cluster_id} - {""}) < 2
+
+
+UNREAD = DataCopy("", "")
 
 
 def compare(kept: DataCopy, other: DataCopy) -> Relation:

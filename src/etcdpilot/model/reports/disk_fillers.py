@@ -2,13 +2,13 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.units import size
 
 PRUNE = Command("backup prune")
 
 
-def pruning(copies: tuple[KeptCopy, ...], prune: Command = PRUNE) -> Command:
+def pruning(copies: tuple[DataCopy, ...], prune: Command = PRUNE) -> Command:
     return prune.plus("--kept-copies {}", [each.name for each in copies])
 
 
@@ -17,7 +17,7 @@ class DiskFillers:
     """Holds the files of etcd on one disk that no member needs."""
 
     host: str = ""
-    copies: tuple[KeptCopy, ...] = ()
+    copies: tuple[DataCopy, ...] = ()
     leftovers: tuple[tuple[str, int], ...] = ()  # path and size
 
     def ways_to_free(self, prune: Command = PRUNE) -> Remedy:

@@ -4,15 +4,8 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import field
-from datetime import datetime
-from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
-
-if TYPE_CHECKING:
-    from etcdpilot.libs.wal.summary import EntryMark
 
 CLAIM_PREFIX = "pvc/"
 SET_ASIDE = "set aside by etcdpilot"
@@ -54,23 +47,15 @@ def split_name(name: str) -> tuple[str, str] | None:
 
 
 @dataclass(frozen=True, slots=True)
-class KeptCopy:
-    """One kept copy. None and "" mean not known."""
+class KeptPlace:
+    """Says where a kept copy lies, and why it is there."""
 
     member: str  # beside whose data it lies; empty for a file in the state directory
     path: str  # of the directory or file, or pvc/NAME for a volume claim
     host: str = ""
-    time: datetime | None = None  # when it was set aside
     reason: str = ""
-    revision: int | None = None
-    size: int | None = None  # the bytes that its deletion would free
-    cluster_id: str = ""
-    problem: str = ""  # why it could not be read
-    is_estimate: bool = False  # the revision depends on keys that were not read
     wal: str = ""  # its WAL directory, if that is not below `path`
     parts: tuple[str, ...] = ()  # its folders or files, without links; `path` may have other things
-    auth_revision: int | None = None
-    last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
 
     @property
     def name(self) -> str:
@@ -84,24 +69,12 @@ class KeptCopy:
     @property
     def is_set_aside(self) -> bool:
         """Tell whether etcdpilot has renamed this data of a member, and no person or `destroy`."""
-        return bool(self.member and self.time and (self.command or self.reason == SET_ASIDE))
+        return bool(self.member and (self.command or self.reason == SET_ASIDE))
 
     @property
     def note(self) -> str:
         """Describe it for a question, in which the bare name of a command would read as advice."""
-        return self.problem or (f"set aside by {self.command}" if self.command else self.reason)
+        return f"set aside by {self.command}" if self.command else self.reason
 
 
-@dataclass(frozen=True, slots=True)
-class KeptCopies:
-    """The kept copies of a cluster, newest first, and the places that could not be searched."""
-
-    copies: tuple[KeptCopy, ...] = ()
-    unexamined: Mapping[str, str] = field(default_factory=dict)  # the reason, by member
-    cluster_id: str = ""  # that the members have now, if they were asked
-
-    def plus(self, copies: Iterable[KeptCopy], unexamined: Mapping[str, str]) -> KeptCopies:
-        both = sorted((*self.copies, *copies), key=lambda each: each.name)
-        both.sort(key=lambda each: -each.time.timestamp() if each.time else 0)
-        places = dict(sorted({**self.unexamined, **unexamined}.items()))
-        return KeptCopies(tuple(both), places, self.cluster_id)
+NOT_KEPT = KeptPlace("", "")

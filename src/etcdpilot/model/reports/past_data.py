@@ -8,18 +8,17 @@ from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.libs.wal.origin import LogOrigin
-    from etcdpilot.model.reports.kept_copies import KeptCopy
+    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.backups import BackupComparison
 
 
 @dataclass(frozen=True, slots=True)
 class NearbyCopy:
-    """A kept copy beside a member that works."""
+    """Says how a kept copy relates to the data of the working member beside it."""
 
-    copy: KeptCopy
+    copy: DataCopy
     origin: LogOrigin | None
     written: int  # when its files were last changed, in seconds since 1970
-    members: tuple[tuple[int, str], ...] = ()  # ID and name
     is_ours: bool = False  # etcdpilot has set it aside
     is_on_other_volume: bool = False  # or elsewhere, out of reach of the search for kept copies
     has_same_origin: bool = False  # one of the two was copied from the other

@@ -7,7 +7,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.copies import DataCopy
 
 
 class Hold(Enum):
@@ -35,7 +35,7 @@ class PresentData:
 
 @dataclass(frozen=True, slots=True)
 class JudgedCopy:
-    copy: KeptCopy
+    copy: DataCopy
     counts: Known[KeyCounts] | Unknown  # `lost` are the keys that the present data lacks
     hold: Hold | None = None
     notes: tuple[str, ...] = ()

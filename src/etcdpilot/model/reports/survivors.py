@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.lost_writes import OPEN_END, Loss, LossKind
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import UNREAD, DataCopy
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
@@ -13,12 +13,11 @@ from etcdpilot.model.units import plural
 
 RECOVERIES = RECOVER_QUORUM, RECOVER_DATA = "recover quorum", "recover data"
 MOST_RANGES = 5
-UNCOMPARED = DataCopy("", "")
 
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """Describes a member's data, or a backup, as a snapshot from which the cluster can be rebuilt.
+    """Is the verified snapshot that a recovery has made of a copy, and what the salvage has lost.
 
     `term` and `index` are those of its last raft entry. If only its database could be read, the
     term may be 0: etcd 3.4 does not store it.
@@ -37,7 +36,7 @@ class Survivor:
     base: str = ""  # what has filled the gaps of its own data
     is_committed: bool = True  # False: its last entries have no commit mark
     are_values_checked: bool = True  # by a checksum or the WAL
-    copy: DataCopy = UNCOMPARED  # the evidence for `compare`
+    copy: DataCopy = UNREAD  # the evidence for `compare`
     writes: tuple[KeyValue, ...] = ()  # its newest committed ones, digested
 
     @property

@@ -12,7 +12,8 @@ from datetime import datetime, timedelta
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.reports.kept_copies import KeptCopy, short_name
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.state.restore_record import GivenUpCopy
 
 ONE_CHANGE = timedelta(minutes=2)  # between the renames of one restore
@@ -35,7 +36,7 @@ class UndoEvent:
     kind: EventKind
     time: datetime
     command: str
-    copies: tuple[KeptCopy, ...]  # that are still there, the best first
+    copies: tuple[DataCopy, ...]  # that are still there, the best first
     recorded: tuple[GivenUpCopy, ...] = ()  # the best first
     is_open: bool = False  # its change was interrupted
 
@@ -47,7 +48,7 @@ class UndoEvent:
         return (self.recorded[0].revision or None) if self.recorded else None
 
     @property
-    def source(self) -> KeptCopy | None:
+    def source(self) -> DataCopy | None:
         """Return the copy to go back to: the best one, or else another with the same writes.
 
         If the best one is damaged and no other will do, it is returned for a salvage.
@@ -72,7 +73,7 @@ class UndoEvent:
 
     def has_copy(self, name: str) -> bool:
         """Tell whether one of its copies has this name or path."""
-        return any(name in (copy.name, copy.path) for copy in self.copies)
+        return any(name in (copy.name, copy.kept.path) for copy in self.copies)
 
     def is_named(self, name: str) -> bool:
         """Tell whether this is its name, or that of one of its copies, as on other machines."""
@@ -83,7 +84,7 @@ class UndoEvent:
 def events_of(
     recorded: Sequence[GivenUpCopy],
     pending: Sequence[GivenUpCopy],
-    kept: Sequence[KeptCopy],
+    kept: Sequence[DataCopy],
     present_id: str,
 ) -> list[UndoEvent]:
     """Return the events, the newest first.
@@ -99,20 +100,21 @@ def events_of(
         for name, copies in by_name.items()
     ]
     events.sort(key=lambda event: event.recorded[0].is_continued)  # of one change, that is last
-    others = [copy for copy in kept if copy.is_set_aside and not is_part_of_any(copy, events)]
+    set_aside = (copy for copy in kept if copy.time and copy.kept.is_set_aside)
+    others = [copy for copy in set_aside if not is_part_of_any(copy, events)]
     events += unrecorded_events(others, events, present_id)
     return sorted(events, key=lambda event: event.time, reverse=True)
 
 
 def recorded_event(
-    name: str, recorded: Sequence[GivenUpCopy], kept: Sequence[KeptCopy], *, is_open: bool
+    name: str, recorded: Sequence[GivenUpCopy], kept: Sequence[DataCopy], *, is_open: bool
 ) -> UndoEvent:
     """Join the record of one event with those of its copies that were found."""
     ranked = sorted(recorded, key=lambda each: (short_name(each.name) == name, each.rank))[::-1]
     best, found = ranked[0], {short_name(copy.name): copy for copy in kept}
     copies = [found[key] for each in ranked if (key := short_name(each.name)) in found]
     for copy in kept:  # a recovery saves a side that it gives up on this machine too
-        is_of_side = not copy.member and posixpath.basename(copy.path).startswith(best.side)
+        is_of_side = not copy.kept.member and posixpath.basename(copy.name).startswith(best.side)
         if is_of_side and copy.revision == best.revision and copy not in copies:
             copies.append(copy)
     assert best.noted_at is not None
@@ -120,24 +122,24 @@ def recorded_event(
     return UndoEvent(name, kind, best.noted_at, command, tuple(copies), tuple(ranked), is_open)
 
 
-def is_part_of_any(copy: KeptCopy, events: Iterable[UndoEvent]) -> bool:
+def is_part_of_any(copy: DataCopy, events: Iterable[UndoEvent]) -> bool:
     """Tell whether a copy belongs to a recorded event. The record leaves out empty ones."""
     for event in events:
         is_during = copy.time is not None and abs(copy.time - event.time) < ONE_CHANGE
-        is_other_member = all(each.member != copy.member for each in event.recorded)
+        is_other_member = all(each.member != copy.kept.member for each in event.recorded)
         if copy in event.copies or (is_during and is_other_member and (copy.revision or 1) == 1):
             return True
     return False
 
 
 def unrecorded_events(
-    copies: Sequence[KeptCopy], recorded: Sequence[UndoEvent], present_id: str
+    copies: Sequence[DataCopy], recorded: Sequence[UndoEvent], present_id: str
 ) -> list[UndoEvent]:
     """Group copies of different members that were set aside together.
 
     Only the last group with a former cluster ID has ended that cluster. The others are rejoins.
     """
-    groups: list[list[KeptCopy]] = []
+    groups: list[list[DataCopy]] = []
     for copy in sorted(copies, key=time_of, reverse=True):
         if groups and belongs_to(copy, groups[-1]):
             groups[-1].append(copy)
@@ -151,22 +153,24 @@ def unrecorded_events(
         is_replaced = (best.revision or 1) > 1 and best.cluster_id not in ended
         kind = EventKind.REPLACED if is_replaced else EventKind.REJOINED
         ended.add(best.cluster_id)
-        command = best.command or "restore or repair"
+        command = best.kept.command or "restore or repair"
         events.append(UndoEvent(short_name(best.name), kind, time_of(best), command, tuple(ranked)))
     return events
 
 
-def belongs_to(copy: KeptCopy, group: Sequence[KeptCopy]) -> bool:
+def belongs_to(copy: DataCopy, group: Sequence[DataCopy]) -> bool:
     """Tell whether one change may have set this copy aside together with the later ones."""
     is_close = time_of(group[-1]) - time_of(copy) < ONE_CHANGE
-    has_member = any(each.member == copy.member for each in group)
+    has_member = any(each.kept.member == copy.kept.member for each in group)
     ids = {each.cluster_id for each in (*group, copy) if (each.revision or 1) > 1}
-    return is_close and not has_member and len(ids) < 2 and copy.reason == group[-1].reason
+    return (
+        is_close and not has_member and len(ids) < 2 and copy.kept.reason == group[-1].kept.reason
+    )
 
 
-def corrections_of(old_files: Iterable[KeptCopy]) -> list[UndoEvent]:
+def corrections_of(old_files: Iterable[DataCopy]) -> list[UndoEvent]:
     """Return an event for each time at which a repair has kept old files of members."""
-    by_time: dict[datetime, list[KeptCopy]] = {}
+    by_time: dict[datetime, list[DataCopy]] = {}
     for file in old_files:
         by_time.setdefault(time_of(file), []).append(file)
     return [
@@ -175,7 +179,7 @@ def corrections_of(old_files: Iterable[KeptCopy]) -> list[UndoEvent]:
     ]
 
 
-def time_of(copy: KeptCopy) -> datetime:
+def time_of(copy: DataCopy) -> datetime:
     """Return when a copy was set aside. Those that etcdpilot has renamed have that in the name."""
     assert copy.time is not None
     return copy.time

@@ -18,8 +18,10 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
 from etcdpilot.observing.starts.data_files import in_pieces
@@ -48,13 +50,20 @@ class DataOwner:
         """Without a WAL, the database may be that of any member."""
         return [each for each in self.members if self.member_id in ("", as_hex(each.id))]
 
+    @property
+    def entries(self) -> tuple[MemberEntry, ...]:
+        return tuple(
+            MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner)
+            for x in self.members
+        )
+
     def lists(self, member_id: str) -> bool:
         return any(as_hex(each.id) == member_id for each in self.members)
 
 
 async def kept_beside(
     run: RunScript, place: MemberLocation, others: Iterable[str] = ()
-) -> list[KeptCopy]:
+) -> list[DataCopy]:
     """List the copies in and beside this data directory. Raise HostFailed if it cannot be searched.
 
     `others`: the data directories of the other etcds on that host.
@@ -174,20 +183,19 @@ def read_owner(files: KeptFiles, read: ReadPiece) -> DataOwner:
 
 async def described(
     run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner
-) -> KeptCopy:
+) -> DataCopy:
     wal = files.wal.path if files.wal and not files.borrows_wal else files.path
-    copy = KeptCopy(
-        place.name,
-        files.path,
-        place.host,
-        time_in_name(files.path) or datetime.fromtimestamp(files.changed, UTC),
-        reason_in_name(files.path),
+    separate_wal = "" if f"{wal}/".startswith(f"{files.path}/") else wal
+    reason = reason_in_name(files.path)
+    copy = DataCopy(
+        "",
+        whose.cluster_id,
+        whose.member_id,
+        whose.entries,
+        time=time_in_name(files.path) or datetime.fromtimestamp(files.changed, UTC),
         size=files.used or None,
-        cluster_id=whose.cluster_id,
         problem=files.problem,
-        wal="" if f"{wal}/".startswith(f"{files.path}/") else wal,
-        parts=files.parts,
-    )
+    ).kept_at(KeptPlace(place.name, files.path, place.host, reason, separate_wal, files.parts))
     if copy.problem:
         return copy
     result = await in_pieces(run, partial(read_revision, files))

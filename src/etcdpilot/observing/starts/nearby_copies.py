@@ -96,9 +96,8 @@ async def nearby_copy(
     run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner
 ) -> NearbyCopy:
     written = max(each.written for each in (files.database, *files.logs) if each)
-    members = tuple((each.id, each.name) for each in whose.members)
     copy = await described(run, place, files, whose)
-    return NearbyCopy(copy, await origin_of(run, files), written, members, is_set_aside(files))
+    return NearbyCopy(copy, await origin_of(run, files), written, is_set_aside(files))
 
 
 async def compared_with(

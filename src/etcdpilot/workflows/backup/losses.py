@@ -18,7 +18,7 @@ from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, Liste
 from etcdpilot.model.lost_writes import lacking
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.copies import compare
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
@@ -31,8 +31,13 @@ from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import sites_of
-from etcdpilot.workflows.context.loss_survey import LossSurvey, stored_row
-from etcdpilot.workflows.context.stored_copies import RECORDED, stored_copies
+from etcdpilot.workflows.context.loss_survey import LossSurvey, as_row
+from etcdpilot.workflows.context.stored_copies import (
+    RECORDED,
+    described_by,
+    recording,
+    stored_copies,
+)
 
 
 def restore_command_for(lost: Collection[str]) -> Callable[[str], Command]:
@@ -49,13 +54,13 @@ async def start_survey(context: ClusterContext, inputs: PlanningInput) -> LossSu
     try:
         survey.sites = await sites_of(context, former=False)
     except EtcdpilotError as error:
-        survey.unexamined = dict.fromkeys(context.wanted.names, error.summary)
+        survey.inventory.unexamined = dict.fromkeys(context.wanted.names, error.summary)
     add_unusable_members(survey, context, inputs)
-    survey.returned = {
+    survey.may_serve = {
         name: True for name in members_with_former_data(inputs) if observed.reachable[name].runs
     }
     if observed.etcd.answers:
-        survey.returned |= dict.fromkeys(observed.etcd.denying, True)
+        survey.may_serve |= dict.fromkeys(observed.etcd.denying, True)
     add_running_voters(survey, context, inputs)
     return survey
 
@@ -88,36 +93,33 @@ def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: Plan
     One for which the connection has no endpoint is left out.
     """
     connection = context.connection
-    member_ids = frozenset(entry.id for entry in inputs.entries.values())
+    members = tuple(inputs.entries.values())
     for name, status in inputs.observed.etcd.answers.items():
         if name not in connection.endpoints or status.is_learner:
             continue
         client = connection.client().at(connection.endpoints[name])
-        cluster_id = as_hex(status.cluster_id)
-        survey.add_running(name, client, status.revision, cluster_id, serves=bool(status.leader))
-        survey.copies[name] = replace(
-            survey.copies[name], leader=status.leader, member_ids=member_ids
-        )
+        copy = DataCopy(name, as_hex(status.cluster_id), members=members, leader=status.leader)
+        survey.add_running(replace(copy, revision=status.revision), client)
 
 
-def snapshot_row(source: RestoreSource, manifest: Manifest | None) -> ListedCopy:
-    """Describe the snapshot of a restore as a row in the table of copies.
+def copy_of_source(source: RestoreSource, manifest: Manifest | None) -> DataCopy:
+    """Describe the snapshot of a restore.
 
     Its time is the moment of a point-in-time restore, or that in the manifest. Without either, it
     is the modification time of the file, or None if there is no such file.
     """
-    origin = CopyOrigin.KEPT if split_name(source.name) else CopyOrigin.BACKUP
-    row = ListedCopy(source.name, origin, source.revision)
+    kind = CopyKind.KEPT if split_name(source.name) else CopyKind.BACKUP
+    copy = DataCopy(source.name, "", revision=source.revision, kind=kind)
     if source.moment or source.name == RECORDED:
-        return replace(row, time=source.moment.time if source.moment else None)
+        return replace(copy, time=source.moment.time if source.moment else None)
     is_of_recovery = Path(source.path).parent.name == RECOVERY  # its name is only a description
-    row = replace(row, reference=source.path if is_of_recovery else source.name)
+    copy = replace(copy, reference=source.path if is_of_recovery else source.name)
     if manifest is not None:
-        return replace(row, time=manifest.taken_at, keys=manifest.keys)
+        return replace(copy, time=manifest.taken_at, keys=manifest.keys)
     with suppress(OSError):
         written = datetime.fromtimestamp(Path(source.name).stat().st_mtime, UTC)
-        return replace(row, time=written, note="age of the file")
-    return row
+        return replace(copy, time=written, note="age of the file")
+    return copy
 
 
 async def loss_by_restore(
@@ -131,8 +133,9 @@ async def loss_by_restore(
     survey = await start_survey(context, inputs)
     source, lost, hosts = restore.source, restore.lost, inputs.observed.reachable
     restored = {name for name, host in hosts.items() if host.data.cluster_id == restore.cluster_id}
-    survey.copies = {name: copy for name, copy in survey.copies.items() if name not in restored}
-    survey.add(snapshot_row(source, manifest), Path(source.path))
+    for name in restored:
+        survey.copies.pop(name, None)
+    survey.add_snapshot(copy_of_source(source, manifest), Path(source.path))
     silent = hosts.keys() - survey.copies.keys() - restored
     may_serve = silent & inputs.observed.membership.may_serve
     unreadable = sorted(name for name in may_serve if hosts[name].runs_on_deleted_data)
@@ -140,10 +143,10 @@ async def loss_by_restore(
     await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
     for name in unreadable:
-        row = ListedCopy(name, CopyOrigin.MEMBER, runs=True, accepts_writes=True)
-        survey.copies[name] = replace(row, note="files deleted or moved")
-        present.append(row)
-    serving = accepting_writes(survey)
+        survey.inventory.add(DataCopy(name, "", note="files deleted or moved"))
+        survey.may_serve[name] = True
+        present.append(survey.row(name))
+    serving = survey.accepting_writes()
     is_in_doubt = not serving or (present[0].revision or 0) < source.revision
     if is_in_doubt or split_name(source.name):
         survey.reads_volumes = context.lock is not None and not present
@@ -163,15 +166,13 @@ def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
     used, backups = loss.copy(loss.used), newest.stored.sound
     by_date = sorted(backups, key=lambda backup: backup.taken_at)
     by_revision = sorted(backups, key=lambda backup: backup.revision)
-    candidates = []
-    for last in (*backups[-1:], *by_date[-1:], *by_revision[-1:]):
-        row = ListedCopy(last.name, CopyOrigin.BACKUP, last.revision, last.taken_at, last.keys)
-        candidates.append(replace(row, reference=last.name))
+    last = (*backups[-1:], *by_date[-1:], *by_revision[-1:])
+    candidates = [described_by(backup, backup.name) for backup in last]
     end = newest.recorded
     if end and newest.recording_is_newer and end.last != used.revision:
-        candidates.append(ListedCopy(RECORDED, CopyOrigin.BACKUP, end.last, end.until))
+        candidates.append(replace(recording("", end.last), time=end.until))
     copies = {copy.name: copy for copy in loss.copies}
-    for row in candidates:
+    for row in map(as_row, candidates):
         if note := why_newer(row, used):
             copies.setdefault(row.name, replace(row, note=note))
     return replace(loss, copies=tuple(copies.values()))
@@ -185,11 +186,6 @@ def why_newer(copy: ListedCopy, used: ListedCopy) -> str:
     if (copy.revision or 0) > (used.revision or 0):
         reasons.append("higher revision")
     return ", ".join(reasons)
-
-
-def accepting_writes(survey: LossSurvey) -> tuple[str, ...]:
-    """Return the names of the members that still accept writes, so that their loss can grow."""
-    return tuple(sorted(copy.name for copy in survey.copies.values() if copy.accepts_writes))
 
 
 async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> None:
@@ -207,22 +203,21 @@ async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> Non
     stopped = [survivor.name for survivor in collector.usable if not survivor.running]
     await survey.add_stopped(stopped)  # for the age of their data
     for survivor in collector.usable:
-        row = survey.copies.get(survivor.name, ListedCopy(survivor.name, CopyOrigin.MEMBER))
+        copy = survey.copies.get(survivor.name, DataCopy(survivor.name, ""))
         keys = None if survivor.certain is None else survivor.certain + survivor.doubtful
-        row = replace(row, revision=survivor.source.revision, keys=keys, runs=survivor.running)
-        add_snapshot(survey, replace(row, note=""), survivor)
+        add_survivor(survey, replace(copy, keys=keys, runs=survivor.running, note=""), survivor)
     for backup in collector.backups:
-        row = stored_row(collector.stored, backup.name, backup.source.revision)
-        add_snapshot(survey, row, backup)
+        add_survivor(survey, backup.copy, backup)
     survey.add_stored(collector.stored, collector.old.id, SHOWN_BACKUPS)
 
 
-def add_snapshot(survey: LossSurvey, row: ListedCopy, survivor: Survivor) -> None:
-    """Add a survivor's snapshot to the list of copies, with its cluster ID and auth revision."""
+def add_survivor(survey: LossSurvey, copy: DataCopy, survivor: Survivor) -> None:
+    """Add a copy with what its snapshot shows: the cluster ID, the revision and that of auth."""
     path = Path(survivor.source.path)
+    copy = replace(copy, cluster_id=survivor.copy.cluster_id, revision=survivor.source.revision)
     with suppress(OSError, Corrupt), BoltFile.open(path) as database:
-        row = replace(row, auth_revision=read_tables(database).auth_revision)
-    survey.add(replace(row, cluster_id=survivor.copy.cluster_id), path)
+        copy = replace(copy, auth_revision=read_tables(database).auth_revision)
+    survey.add_snapshot(copy, path)
 
 
 def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecision:
@@ -276,7 +271,7 @@ async def loss_by_decision(
     If the user must still choose a history, the histories are compared with each other instead.
     `command_to_use` gives the command that takes a kept copy.
     """
-    serving = accepting_writes(survey)
+    serving = survey.accepting_writes()
     if decision.rivals:
         names = heads_of_histories(decision.rivals)
         if len(names) < 2:
@@ -288,9 +283,8 @@ async def loss_by_decision(
     others = heads_of_histories(decision.given_up)
     if decision.takes_file and decision.source and collector.base:
         used, others = decision.source.name, heads_of_histories(collector.usable)
-        survey.add(
-            snapshot_row(decision.source, collector.base.manifest), Path(decision.source.path)
-        )
+        copy = copy_of_source(decision.source, collector.base.manifest)
+        survey.add_snapshot(copy, Path(decision.source.path))
     elif decision.chosen:
         given_up = {survivor.name for survivor in decision.given_up}
         serving = tuple(name for name in serving if name in given_up)

@@ -24,7 +24,8 @@ from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, KeptCopies, KeptCopy, split_name
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, KeptPlace, split_name
 from etcdpilot.model.reports.pruned_copies import (
     CopyPruning,
     Hold,
@@ -48,6 +49,7 @@ from etcdpilot.workflows.backup.present_data import (
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.kept_copies import fetched_copy
 
 if TYPE_CHECKING:
@@ -58,7 +60,7 @@ NOT_READ = Unknown("it was not read")
 
 @dataclass(frozen=True)
 class CopyPruner:
-    kept: KeptCopies
+    kept: Inventory
     sites: Sequence[CopySite]
     context: ClusterContext | None  # None without a cluster file, if no member answers
     names: Sequence[str] = ()  # empty for all
@@ -74,13 +76,13 @@ class CopyPruner:
         reachable = [x for x in self.sites if x.place.name not in self.kept.unexamined]
         async with present_side(self.context, reachable) as present:
             judged = [await self.judged(each, present) for each in copies]
-        going = [each.copy for each in judged if each.hold is None]
+        going = [each.copy.kept for each in judged if each.hold is None]
         judged = [self.unless_it_has_others(each, going) for each in judged]
         return CopyPruning(tuple(judged), present.data if present else None, self.kept.unexamined)
 
-    def selected(self) -> list[KeptCopy]:
+    def selected(self) -> list[DataCopy]:
         """Return them from old to new. Only what the search has found can be named."""
-        copies = self.kept.copies[::-1]
+        copies = self.kept.newest_first()[::-1]
         for name in self.names:
             if not any(self.is_called(each, name) for each in copies):
                 gaps = (f"{x} was not searched. {why}" for x, why in self.kept.unexamined.items())
@@ -93,21 +95,21 @@ class CopyPruner:
             x for x in copies if not self.names or any(map(partial(self.is_called, x), self.names))
         ]
 
-    def is_called(self, copy: KeptCopy, name: str) -> bool:
-        site, parts = self.site_of(copy), split_name(name)
+    def is_called(self, copy: DataCopy, name: str) -> bool:
+        site, parts = self.site_of(copy.kept), split_name(name)
         if parts is None:
-            is_here = site is None or (site.access.sees_machine and not copy.host)
+            is_here = site is None or (site.access.sees_machine and not copy.kept.host)
             path = os.path.realpath(name).removesuffix("/member")
-            return is_here and path == os.path.realpath(copy.path).removesuffix("/member")
-        has_path = copy.path in (parts[1], parts[1].removesuffix("/member"))
+            return is_here and path == os.path.realpath(copy.kept.path).removesuffix("/member")
+        has_path = copy.kept.path in (parts[1], parts[1].removesuffix("/member"))
         return has_path and site is not None and site.may_have(*parts)
 
-    async def judged(self, copy: KeptCopy, present: PresentSide | None) -> JudgedCopy:
+    async def judged(self, copy: DataCopy, present: PresentSide | None) -> JudgedCopy:
         restore = unfinished(self.context.state) if self.context else None
         if restore and self.is_source(copy, restore):
             return JudgedCopy(copy, NOT_READ, Hold.RESTORE)
         try:
-            answer = await self.inspect(copy)
+            answer = await self.inspect(copy.kept, copy.problem)
         except HostFailed as error:
             return JudgedCopy(copy, NOT_READ, Hold.FAILED, (error.summary,))
         if answer.hold:
@@ -129,24 +131,26 @@ class CopyPruner:
 
         Data that we have set aside, and that is known to be damaged, needs no comparison.
         """
-        copy, site = judged.copy, self.site_of(judged.copy)
-        may_be_foreign = copy.reason in (BY_HAND, BY_DESTROY, OF_EARLIER_CLUSTER)
+        copy, site = judged.copy, self.site_of(judged.copy.kept)
+        may_be_foreign = copy.kept.reason in (BY_HAND, BY_DESTROY, OF_EARLIER_CLUSTER)
         if isinstance(judged.counts, Unknown):
             return may_be_foreign or not copy.problem
-        is_beside = site and site.access.sees_machine and not is_below(copy.path, site.place.data)
+        is_beside = (
+            site and site.access.sees_machine and not is_below(copy.kept.path, site.place.data)
+        )
         return bool(may_be_foreign and is_beside and judged.counts.value.lost)
 
-    def is_source(self, copy: KeptCopy, restore: Restore) -> bool:
+    def is_source(self, copy: DataCopy, restore: Restore) -> bool:
         """A copy inside the data directory has moved with it, and is known by its last name."""
         source = restore.source
         if self.is_called(copy, source.name) or self.is_called(copy, source.path):
             return True
         parts = split_name(source.name)
-        if parts is None or parts[0] not in (copy.member, copy.host):
+        if parts is None or parts[0] not in (copy.kept.member, copy.kept.host):
             return False
-        return posixpath.basename(parts[1]) == posixpath.basename(copy.path)
+        return posixpath.basename(parts[1]) == posixpath.basename(copy.kept.path)
 
-    async def compared(self, copy: KeptCopy, present: PresentSide | None) -> JudgedCopy:
+    async def compared(self, copy: DataCopy, present: PresentSide | None) -> JudgedCopy:
         v2_keys, other = 0, present.keys if present else None
         try:
             async with self.opened(copy) as fetched:
@@ -160,19 +164,20 @@ class CopyPruner:
         partly = f"Only what could be salvaged was compared: {copy.problem}."
         return JudgedCopy(copy, counts, notes=(partly,) if copy.problem else (), v2_keys=v2_keys)
 
-    def opened(self, copy: KeptCopy) -> AbstractAsyncContextManager[BackupInput]:
-        if site := self.site_of(copy):
+    def opened(self, copy: DataCopy) -> AbstractAsyncContextManager[BackupInput]:
+        if site := self.site_of(copy.kept):
             return fetched_copy([site], copy.name)
-        return snapshot_at(Path(copy.path), copy.name, self.keyring)
+        return snapshot_at(Path(copy.kept.path), copy.name, self.keyring)
 
     def keyring(self) -> Keyring:
         context = self.context
         return keyring_of(context.wanted, context.state.root) if context else Keyring()
 
-    def unless_it_has_others(self, judged: JudgedCopy, going: Sequence[KeptCopy]) -> JudgedCopy:
+    def unless_it_has_others(self, judged: JudgedCopy, going: Sequence[KeptPlace]) -> JudgedCopy:
         """A claim is deleted as a whole, so it stays if a copy on it does."""
-        inside = (x for x in self.kept.copies if is_below(x.path, judged.copy.path))
-        if judged.hold is None and claim_name(judged.copy) and not set(inside) <= set(going):
+        own, places = judged.copy.kept, (copy.kept for copy in self.kept.copies.values())
+        inside = {place for place in places if is_below(place.path, own.path)}
+        if judged.hold is None and claim_name(own) and not inside <= set(going):
             return replace(judged, hold=Hold.NESTED)
         return judged
 
@@ -182,14 +187,14 @@ class CopyPruner:
         self, pruning: CopyPruning, confirm_locks: Callable[[], Awaitable[None]]
     ) -> CopyPruning:
         """Delete what was shown, a copy inside another first. A failure stops only its own copy."""
-        results: dict[KeptCopy, JudgedCopy] = {}
-        for judged in sorted(pruning.going, key=lambda each: -len(each.copy.path)):
-            gone = [copy for copy, each in results.items() if each.is_deleted]
-            judged = self.unless_it_has_others(judged, [*gone, judged.copy])
-            if judged.copy.member:
+        results: dict[KeptPlace, JudgedCopy] = {}
+        for judged in sorted(pruning.going, key=lambda each: -len(each.copy.kept.path)):
+            gone = [place for place, each in results.items() if each.is_deleted]
+            judged = self.unless_it_has_others(judged, [*gone, judged.copy.kept])
+            if judged.copy.kept.member:
                 await confirm_locks()
-            results[judged.copy] = judged if judged.hold else await self.deleted(judged)
-        return replace(pruning, copies=tuple(results.get(x.copy, x) for x in pruning.copies))
+            results[judged.copy.kept] = judged if judged.hold else await self.deleted(judged)
+        return replace(pruning, copies=tuple(results.get(x.copy.kept, x) for x in pruning.copies))
 
     async def judge_again(self, shown: CopyPruning) -> CopyPruning:
         """Hold the copies that the cluster has come to need while the question waited."""
@@ -201,7 +206,7 @@ class CopyPruner:
 
     async def deleted(self, judged: JudgedCopy) -> JudgedCopy:
         try:
-            answer = await self.remove(judged.copy, judged.fingerprint)
+            answer = await self.remove(judged.copy.kept, judged.fingerprint)
         except HostFailed as error:
             return replace(judged, hold=Hold.FAILED, notes=(error.summary,))
         if answer.hold:
@@ -209,7 +214,7 @@ class CopyPruner:
         self.note_in_journal(judged.copy)
         return replace(judged, is_deleted=True, left=answer.left)
 
-    def note_in_journal(self, copy: KeptCopy) -> None:
+    def note_in_journal(self, copy: DataCopy) -> None:
         """It is no step, so an interrupted change is still reported. The disk may be full."""
         context = self.context
         if context and isinstance(context.state, LockedState) and context.state.identity():
@@ -221,28 +226,28 @@ class CopyPruner:
 
     # Where a copy is.
 
-    async def inspect(self, copy: KeptCopy) -> GuardAnswer:
+    async def inspect(self, copy: KeptPlace, problem: str) -> GuardAnswer:
         if claim_name(copy):
             return await self.claim(copy).inspect()
         if not copy.parts:
-            raise HostFailed(copy.member, f"It cannot be read: {copy.problem}.")
+            raise HostFailed(copy.member, f"It cannot be read: {problem}.")
         async with self.shell(copy, changes=False) as run:
             return await inspect_files(run, self.as_files(copy), self.members_beside(copy))
 
-    async def remove(self, copy: KeptCopy, fingerprint: str) -> GuardAnswer:
+    async def remove(self, copy: KeptPlace, fingerprint: str) -> GuardAnswer:
         if claim_name(copy):
             return await self.claim(copy).delete(fingerprint)
         async with self.shell(copy, changes=True) as run:
             files, members = self.as_files(copy), self.members_beside(copy)
             return await delete_files(run, files, members, fingerprint)
 
-    def claim(self, copy: KeptCopy) -> "KeptClaim":
+    def claim(self, copy: KeptPlace) -> "KeptClaim":
         from etcdpilot.drivers.kept_claims import KeptClaim
 
         assert self.context is not None
         return KeptClaim(self.context.wanted, claim_name(copy))
 
-    def site_of(self, copy: KeptCopy) -> CopySite | None:
+    def site_of(self, copy: KeptPlace) -> CopySite | None:
         """Return None for a file in the state directory."""
         claim = copy.path.removeprefix(CLAIM_PREFIX).partition("/")[0]
         where = (copy.member, copy.host, claim)
@@ -252,14 +257,14 @@ class CopyPruner:
         ]
         return next(iter(named_after or own), None)
 
-    def shell(self, copy: KeptCopy, *, changes: bool) -> AbstractAsyncContextManager[RunScript]:
+    def shell(self, copy: KeptPlace, *, changes: bool) -> AbstractAsyncContextManager[RunScript]:
         if not copy.member:
             return nullcontext(LocalMachine().run)
         if (site := self.site_of(copy)) is None:
             raise HostFailed(copy.member, "Its place has changed since the search.")
         return site.shell(changes=changes)
 
-    def as_files(self, copy: KeptCopy) -> KeptCopy:
+    def as_files(self, copy: KeptPlace) -> KeptPlace:
         """Return it with the paths of its shell. A snapshot has a manifest, and maybe v2 keys."""
         site = self.site_of(copy)
         if site is None:
@@ -270,7 +275,7 @@ class CopyPruner:
             return replace(copy, path=posixpath.dirname(site.place.data) + inner)
         return copy
 
-    def members_beside(self, copy: KeptCopy) -> list[MemberLocation]:
+    def members_beside(self, copy: KeptPlace) -> list[MemberLocation]:
         """List every etcd of its machine, also those of other clusters."""
         site = self.site_of(copy)
         if site is not None and not site.access.sees_machine:
@@ -280,7 +285,7 @@ class CopyPruner:
         return [*(each.place for each in sites), *others]
 
 
-def claim_name(copy: KeptCopy) -> str:
+def claim_name(copy: KeptPlace) -> str:
     """Return the name of the claim if the copy is a whole one."""
     name = copy.path.removeprefix(CLAIM_PREFIX)
     return "" if "/" in name else name

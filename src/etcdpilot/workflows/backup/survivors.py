@@ -70,7 +70,8 @@ from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.backup.member_reading import MemberReading
 from etcdpilot.workflows.backup.survivor_evidence import OldCluster, compare_writes, lost_revisions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.stored_copies import StoredCopies
+from etcdpilot.workflows.context.inventory import Inventory
+from etcdpilot.workflows.context.stored_copies import add_file
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
 MOST_OPENED = 4  # stored copies, if the first ones do not help
@@ -98,8 +99,8 @@ class SurvivorCollector:
     context: ClusterContext | None = None  # for snapshots of the running members
     base: BackupInput | None = None
     named: str | None = None
-    find_stored: Callable[[], Awaitable[StoredCopies]] | None = None
-    stored: StoredCopies = field(default_factory=StoredCopies)
+    find_stored: Callable[[], Awaitable[Inventory]] | None = None
+    stored: Inventory = field(default_factory=Inventory)
     backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
     usable: list[Survivor] = field(default_factory=list)  # the best snapshot of each member
     readings: dict[str, MemberReading] = field(init=False)  # of the running and the stopped
@@ -253,7 +254,7 @@ class SurvivorCollector:
                 self.stored = await self.find_stored()
         base = self.base
         if base is not None:
-            await self.stored.add_file(base.name, lambda: nullcontext(base))
+            await add_file(self.stored, base.name, lambda: nullcontext(base))
             async for activity in self.try_base(base, self.incomplete):
                 yield activity
         named = [survivor for survivor in self.usable if survivor.name == self.named]

@@ -1,6 +1,6 @@
 """Checks every plan before it stops, starts, fills or gives up a copy of the data: the gate.
 
-It takes the inventory (`inventory.py`), and lets `planning/checks/copies.py` decide. A plan that
+It takes the inventory (`reader.py`), and lets `planning/checks/copies.py` decide. A plan that
 would lose a write without consent gets a refusal, which names the answers.
 """
 
@@ -39,8 +39,8 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
-from etcdpilot.workflows.change.inventory import Inventory, unread
 from etcdpilot.workflows.change.matching_keys import look_and_compare
+from etcdpilot.workflows.change.member_copies import MemberReader, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
 if TYPE_CHECKING:
@@ -334,13 +334,13 @@ async def evidence_for_plan(
     evidence = replace(evidence, managed=wanted.has_hosts, installed=context.installed)
     evidence = replace(evidence, shown_manager=wanted.manager if wanted.has_hosts else None)
     may_mount = reads_volumes or bool(affected.starting)
-    inventory = Inventory(evidence, context.connection, context, may_mount)
+    reader = MemberReader(evidence, context.connection, context, may_mount)
     steps = [planned.step for planned in plan.steps] if plan else []
 
     probes = []
     if wanted.has_hosts:
         names = members_to_read(affected, evidence, context, reads_volumes=reads_volumes)
-        places = before_moves(inventory.places_of(names), steps)
+        places = before_moves(reader.places_of(names), steps)
         for place in silent(places, evidence):
             probes.append(managed_process(place, context))
     else:
@@ -351,7 +351,7 @@ async def evidence_for_plan(
             if silent([place], evidence):
                 probes.append(installed_process(member, place))
     silent_members = await asyncio.gather(*probes)
-    copies = await inventory.take(silent_members)
+    copies = await reader.take(silent_members)
     in_volumes = {each.name for each in context.volume_copies}
     others = (each for each in copies if each.url or each.name not in in_volumes)
     return replace(evidence, copies=(*others, *context.volume_copies))

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.etcd.answers import MemberStatus
-    from etcdpilot.model.reports.kept_copies import KeptCopy
+    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.model.state.restore_record import RestoreSource
     from etcdpilot.model.steps.steps import Step
@@ -89,7 +89,7 @@ async def room_refusals(
             member for demand, member in measured.items() if demand.member in shortage.members
         ]
         fillers = await fillers_of(shortage.disk, members)
-        others = tuple(each for each in fillers.copies if source not in (each.name, each.path))
+        others = tuple(each for each in fillers.copies if source not in (each.name, each.kept.path))
         ways_to_free.append(replace(fillers, copies=others).ways_to_free(prune))
     names = tuple(sorted({name for each in short for name in each.members}))
     reason = f"The old data is kept, and etcd allocates {size(NEW_WAL)} for a new WAL."
@@ -136,7 +136,7 @@ async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> Disk
     """Find the kept copies and the temporary files of these members on one disk."""
     from etcdpilot.observing.starts.kept_copies import kept_beside
 
-    copies: dict[str, KeptCopy] = {}
+    copies: dict[str, DataCopy] = {}
     leftovers: list[tuple[str, int]] = []
     for run, place, use in members:
         if use.snap == disk:
@@ -145,11 +145,11 @@ async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> Disk
             kept = await kept_beside(run, place)
             paths: list[str] = []
             for copy in kept:
-                paths += filter(None, (copy.path, copy.wal))
+                paths += filter(None, (copy.kept.path, copy.kept.wal))
             disks = await disks_of(run, place, paths)
             for copy in kept:
-                if disk in (disks.get(copy.path), disks.get(copy.wal)):
-                    copies[copy.path] = copy
+                if disk in (disks.get(copy.kept.path), disks.get(copy.kept.wal)):
+                    copies[copy.kept.path] = copy
     return DiskFillers(disk.host, tuple(copies.values()), tuple(leftovers))
 
 

@@ -74,10 +74,10 @@ async def find_unrecorded_places(context: LockedContext) -> None:
     if not unplaced:
         return
     kept = await kept_copies(context, reads_volumes=False, silent=still_lost(context))
-    for copy in reversed(kept.copies):  # the first after that moment
-        noted_at = unplaced.get(copy.member)
+    for copy in reversed(kept.newest_first()):  # the first after that moment
+        noted_at = unplaced.get(copy.kept.member)
         if noted_at and copy.time and copy.time >= noted_at.replace(microsecond=0):
-            note_place(context.state, copy.member, copy.path)
+            note_place(context.state, copy.kept.member, copy.kept.path)
 
 
 def show_way_back(context: LockedContext, dialog: Dialog) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -21,13 +21,8 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
-from etcdpilot.model.reports.kept_copies import (
-    SET_ASIDE,
-    KeptCopies,
-    KeptCopy,
-    kept_name,
-    split_name,
-)
+from etcdpilot.model.reports.copies import UNREAD, DataCopy
+from etcdpilot.model.reports.kept_copies import SET_ASIDE, KeptPlace, kept_name, split_name
 from etcdpilot.observing.starts.kept_copies import (
     DataOwner,
     described,
@@ -46,6 +41,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.context.copy_sites import CopySite, sites_of
+from etcdpilot.workflows.context.inventory import Inventory
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -62,7 +58,7 @@ async def kept_copies(
     former: bool = True,
     reads_volumes: bool = True,
     silent: Collection[str] = (),
-) -> KeptCopies:
+) -> Inventory:
     """List them all. The hosts of `silent` members are named, and not asked again.
 
     `former`: also on the hosts of former members. `reads_volumes`: temporary pods may be created.
@@ -70,20 +66,27 @@ async def kept_copies(
     try:
         sites = await sites_of(context, former=former)
     except EtcdpilotError as error:
-        unexamined = dict.fromkeys(sorted(context.wanted.names), error.summary)
-        return replace(await copies_at((), context.state), unexamined=unexamined)
+        return only_in_state(context.state.root, dict.fromkeys(context.wanted.names, error.summary))
     sites = [each for each in sites if each.place.name not in silent]
     kept = await copies_at(sites, context.state, reads_volumes=reads_volumes)
-    return kept.plus((), dict.fromkeys(silent, "Its host is unreachable."))
+    kept.unexamined |= dict.fromkeys(silent, "Its host is unreachable.")
+    return kept
+
+
+def only_in_state(root: Path, unexamined: Mapping[str, str]) -> Inventory:
+    """List the copies in a state directory, if no host can be searched for the given reasons."""
+    kept = Inventory(unexamined=dict(sorted(unexamined.items())))
+    kept.add_kept(copies_in_state(root))
+    return kept
 
 
 async def copies_at(
     sites: Sequence[CopySite], state: StateFolder | None = None, *, reads_volumes: bool = True
-) -> KeptCopies:
+) -> Inventory:
     """Search all sites at the same time, and the state directory."""
     unexamined: dict[str, str] = {}
 
-    async def search(site: CopySite) -> list[KeptCopy]:
+    async def search(site: CopySite) -> list[DataCopy]:
         why = "Its volume was not read."
         try:
             if reads_volumes or site.access.is_free:
@@ -91,29 +94,30 @@ async def copies_at(
         except EtcdpilotError as error:
             why = error.summary
         if site.claim:
-            return [as_claim(KeptCopy(site.place.name, "", problem=why.removesuffix(".")), site)]
+            return [as_claim(replace(UNREAD, problem=why.removesuffix(".")), site)]
         unexamined[site.place.name] = why
         return []
 
-    copies: dict[tuple[str, str], KeptCopy] = {}
+    copies: dict[tuple[str, str], DataCopy] = {}
     for site, listed in zip(sites, await asyncio.gather(*map(search, sites)), strict=True):
         for copy in listed:  # members on one host may have the same surroundings
-            copies.setdefault(
-                (copy.host if site.access.sees_machine else copy.member, copy.path), copy
-            )
+            owner = copy.kept.host if site.access.sees_machine else copy.kept.member
+            copies.setdefault((owner, copy.kept.path), copy)
     everything = list(copies.values())
     if state is not None:
         everything = [*with_earlier_clusters(everything, state)]
         everything = [*with_commands(everything, state), *copies_in_state(state.root)]
-    return KeptCopies().plus(everything, unexamined)
+    kept = Inventory(unexamined=dict(sorted(unexamined.items())))
+    kept.add_kept(everything)
+    return kept
 
 
-async def copies_of(site: CopySite) -> list[KeptCopy]:
+async def copies_of(site: CopySite) -> list[DataCopy]:
     copies = []
     async with impatient_shell(site) as run:
         for files, whose in await files_at_site(run, site):
             copy = await described(run, site.place, files, whose)
-            copy = replace(copy, path=site.path_of(copy.path))
+            copy = copy.kept_at(replace(copy.kept, path=site.path_of(files.path)))
             copies.append(as_claim(copy, site) if files.path == site.place.data else copy)
     return copies
 
@@ -144,12 +148,13 @@ async def files_at_site(run: RunScript, site: CopySite) -> list[tuple[KeptFiles,
     return copies
 
 
-def as_claim(copy: KeptCopy, site: CopySite) -> KeptCopy:
-    path, time = site.path_of(site.place.data), time_in_name(site.stamp)
-    return replace(copy, path=path, time=time, reason=SET_ASIDE, size=site.capacity)
+def as_claim(copy: DataCopy, site: CopySite) -> DataCopy:
+    path = site.path_of(site.place.data)
+    place = replace(copy.kept, member=site.place.name, path=path, reason=SET_ASIDE)
+    return replace(copy.kept_at(place), time=time_in_name(site.stamp), size=site.capacity)
 
 
-def with_earlier_clusters(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[KeptCopy]:
+def with_earlier_clusters(copies: Sequence[DataCopy], state: StateFolder) -> Iterator[DataCopy]:
     """Mark the data that `destroy` has left, if its cluster ID was never that of this cluster."""
     own_ids: set[str] = set()
     with suppress(EtcdpilotError):
@@ -157,13 +162,13 @@ def with_earlier_clusters(copies: Sequence[KeptCopy], state: StateFolder) -> Ite
             own_ids = {identity.cluster_id, *(each.cluster_id for each in state.former())}
     for copy in copies:
         is_foreign = own_ids and copy.cluster_id and copy.cluster_id not in own_ids
-        if copy.reason == BY_DESTROY and is_foreign:
-            yield replace(copy, reason=OF_EARLIER_CLUSTER)
+        if copy.kept.reason == BY_DESTROY and is_foreign:
+            yield copy.kept_at(replace(copy.kept, reason=OF_EARLIER_CLUSTER))
         else:
             yield copy
 
 
-def with_commands(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[KeptCopy]:
+def with_commands(copies: Sequence[DataCopy], state: StateFolder) -> Iterator[DataCopy]:
     """Give as the reason the command that the journal has for the time in a copy's name.
 
     That is the time of the step, or of the plan before it. Only one change runs at a time.
@@ -175,13 +180,13 @@ def with_commands(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[Ke
             steps.append((datetime.fromisoformat(entry.at), commands[entry.run]))
     for copy in copies:
         command = ""
-        if copy.reason == SET_ASIDE and copy.time and steps and steps[0][0] <= copy.time:
+        if copy.kept.reason == SET_ASIDE and copy.time and steps and steps[0][0] <= copy.time:
             limit = copy.time + timedelta(hours=1)
             command = next((each for at, each in steps if copy.time <= at < limit), "")
-        yield replace(copy, reason=command or copy.reason)
+        yield copy.kept_at(replace(copy.kept, reason=command or copy.kept.reason))
 
 
-def copies_in_state(root: Path) -> Iterator[KeptCopy]:
+def copies_in_state(root: Path) -> Iterator[DataCopy]:
     for pattern, reason in IN_STATE.items():
         for path in root.glob(pattern):
             with suppress(FileNotFoundError):
@@ -194,10 +199,11 @@ def is_kept(name: str, root: Path) -> bool:
     return is_set_aside or split_name(name) is not None
 
 
-def copy_in_file(path: Path, reason: str) -> KeptCopy:
+def copy_in_file(path: Path, reason: str) -> DataCopy:
     status = path.stat()
     time = time_in_name(path.name) or datetime.fromtimestamp(int(status.st_mtime), UTC)
-    copy = KeptCopy("", str(path), "", time, reason, size=status.st_size, parts=(str(path),))
+    place = KeptPlace("", str(path), reason=reason, parts=(str(path),))
+    copy = replace(UNREAD.kept_at(place), time=time, size=status.st_size)
     try:
         if manifest := manifest_beside(path):
             cluster_id = as_hex(manifest.cluster_id) if manifest.cluster_id else ""

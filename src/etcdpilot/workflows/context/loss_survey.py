@@ -6,19 +6,20 @@ It only informs: what cannot be read is named, and never keeps a recovery from g
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.key_counts import KeyCounts
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.losses import (
     CopyOrigin,
     DataTrouble,
@@ -28,24 +29,29 @@ from etcdpilot.model.losses import (
     LossReport,
 )
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.reports.kept_copies import KeptCopy, kept_name, split_name
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.kept_copies import kept_name, split_name
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.observing.keys.key_counts import (
     QUESTION_SECONDS,
-    TOO_SLOW,
-    Side,
-    count_differences,
 )
 from etcdpilot.observing.starts.kept_copies import described, layout_at, owner_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.inventory import Inventory, Opener
 from etcdpilot.workflows.context.kept_copies import copies_at, impatient_shell
 from etcdpilot.workflows.context.quick_copies import LARGEST_FETCHED, opened_quickly
-from etcdpilot.workflows.context.stored_copies import RECORDED, Opener, StoredCopies
+from etcdpilot.workflows.context.stored_copies import ANOTHER_CLUSTER
 
-OpenSide = Callable[[], AbstractAsyncContextManager[Side]]
 MOST_OFFERS = 3
 COUNTING_SECONDS = 0.3  # to find out whether a snapshot without a manifest is empty
+ORIGINS = {
+    CopyKind.MEMBER: CopyOrigin.MEMBER,
+    CopyKind.RETURNED: CopyOrigin.MEMBER,
+    CopyKind.BACKUP: CopyOrigin.BACKUP,
+    CopyKind.RECORDING: CopyOrigin.BACKUP,
+    CopyKind.KEPT: CopyOrigin.KEPT,
+}
 
 
 @dataclass
@@ -57,15 +63,17 @@ class LossSurvey:
     reads_volumes: bool = False  # temporary pods may be created
     seconds: float = QUESTION_SECONDS  # for all comparisons together
     aliases: dict[str, str] = field(default_factory=dict)  # the name of a member's site
-    # Old members, and those that refuse the login. They run, but are not asked. The value: whether
-    # they may have a quorum.
-    returned: dict[str, bool] = field(default_factory=dict)
+    # Whether a running member accepts writes, if it was not asked: old members, those that refuse
+    # the login, and those of a rebuild in place.
+    may_serve: dict[str, bool] = field(default_factory=dict)
+    refers_by_paths: bool = False  # no cluster is selected, so commands name directories
     causes: dict[str, LossCause] = field(default_factory=dict)
-    copies: dict[str, ListedCopy] = field(default_factory=dict)
-    openers: dict[str, OpenSide] = field(default_factory=dict)
-    unexamined: dict[str, str] = field(default_factory=dict)
-    counted: dict[tuple[str, str], Known[KeyCounts] | Unknown] = field(default_factory=dict)
+    inventory: Inventory = field(default_factory=Inventory)
     survivors: Sequence[Survivor] = ()  # the members whose data a recovery has read
+
+    @property
+    def copies(self) -> dict[str, DataCopy]:
+        return self.inventory.copies
 
     def site_of(self, member: str) -> CopySite | None:
         """A member that is replaced on another host has the second site of its name."""
@@ -79,27 +87,15 @@ class LossSurvey:
         path, host = (site.place.data, site.place.host) if site else ("", "")
         self.causes.setdefault(member, LossCause(member, trouble, path, host, detail))
 
-    def add(self, copy: ListedCopy, side: Side | None = None) -> None:
-        if copy.origin is CopyOrigin.MEMBER and (site := self.site_of(copy.name)):
-            copy = replace(copy, reference=kept_name(site.place.name, site.place.data))
-        if copy.name in self.returned:
-            copy = replace(copy, runs=True, accepts_writes=self.returned[copy.name])
-        if copy.time is None and copy.name in self.copies:
-            copy = replace(copy, time=self.copies[copy.name].time)
-        self.copies[copy.name] = copy
-        if side is not None:
-            self.openers[copy.name] = partial(nullcontext, side)
+    def add_snapshot(self, copy: DataCopy, path: Path) -> None:
+        """Add a copy whose keys are in this file of the controller."""
+        time = copy.time or self.copies.get(copy.name, copy).time
+        file = BackupInput(path, copy.name)
+        self.inventory.add(replace(copy, time=time), lambda: nullcontext(file))
 
-    def add_running(
-        self, name: str, client: CoreClient, revision: int | None, cluster_id: str, *, serves: bool
-    ) -> None:
-        copy = ListedCopy(name, CopyOrigin.MEMBER, revision, cluster_id=cluster_id, runs=True)
-        self.add(
-            replace(
-                copy, accepts_writes=serves, is_cluster=serves, note="" if serves else "no quorum"
-            ),
-            client,
-        )
+    def add_running(self, copy: DataCopy, client: CoreClient) -> None:
+        self.inventory.add(replace(copy, runs=True, note="" if copy.leader else "no quorum"))
+        self.inventory.clients[copy.name] = client
 
     async def add_stopped(self, members: Iterable[str]) -> None:
         """Read the files of members that do not answer."""
@@ -111,58 +107,53 @@ class LossSurvey:
             return
         if not (site.access.is_free or self.reads_volumes):
             if name not in self.causes and name not in self.copies:
-                self.add(ListedCopy(name, CopyOrigin.MEMBER, note="volume not read"))
+                self.inventory.add(DataCopy(name, "", note="volume not read"))
             return
         try:
             async with impatient_shell(site) as run:
                 files = (await layout_at(run, site.place)).live
                 if not (files.database or files.logs):
                     return  # the caller knows whether this member has ever had data
-                whose = await owner_of(run, files)
-                data = await described(run, site.place, files, whose)
+                data = await described(run, site.place, files, await owner_of(run, files))
         except EtcdpilotError as error:
-            self.unexamined[name] = error.summary
+            self.inventory.unexamined[name] = error.summary
             return
         if data.problem:
             self.add_cause(name, DataTrouble.DAMAGED, data.problem)
         written = max(each.written for each in (files.database, *files.logs) if each)
-        time = datetime.fromtimestamp(written, UTC)
-        copy = ListedCopy(name, CopyOrigin.MEMBER, data.revision, time, None, data.cluster_id)
-        copy = replace(copy, member_ids=frozenset(each.id for each in whose.members))
-        self.add(replace(copy, note=self.causes[name].trouble.value if name in self.causes else ""))
-        self.openers[name] = partial(opened_quickly, site, replace(data, path=site.place.data))
+        copy = replace(
+            data.kept_at(replace(data.kept, path=site.place.data)),
+            name=name,
+            kind=CopyKind.MEMBER,
+            time=datetime.fromtimestamp(written, UTC),
+            note=self.causes[name].trouble.value if name in self.causes else "",
+        )
+        self.inventory.add(copy, partial(opened_quickly, site, copy))
 
     def reachable_sites(self) -> list[CopySite]:
         causes = self.causes.values()
         silent = [self.site_of(x.member) for x in causes if x.trouble is DataTrouble.UNREACHABLE]
         return [each for each in self.sites if each not in silent]
 
-    def add_stored(self, stored: StoredCopies, cluster_id: str, most: int = 2) -> None:
+    def add_stored(self, stored: Inventory, cluster_id: str, most: int = 2) -> None:
         """List the best backups of this cluster ID, or else those from before a restore."""
         for copy in (stored.ranked(cluster_id) or stored.ranked())[:most]:
-            name, manifest = copy.name, stored.manifests.get(copy.name)
-            if name in self.copies:
-                continue
-            self.add(stored_row(stored, name, copy.revision))
-            if name == RECORDED or (manifest and manifest.size > LARGEST_FETCHED):
-                self.openers[name] = too_slow
-            elif name in stored.openers:
-                self.openers[name] = partial(path_from, stored.openers[name])
+            is_slow = copy.kind is CopyKind.RECORDING or (copy.size or 0) > LARGEST_FETCHED
+            if copy.name not in self.copies:
+                self.inventory.add(copy, too_slow if is_slow else stored.openers.get(copy.name))
 
     async def add_kept(self, state: StateFolder | None) -> None:
         kept = await copies_at(self.reachable_sites(), state, reads_volumes=self.reads_volumes)
-        self.unexamined |= kept.unexamined
-        for copy in kept.copies:
+        self.inventory.unexamined |= kept.unexamined
+        for copy in kept.newest_first():
             if known := self.copies.get(copy.name):  # the user has named it, or it is a backup too
-                origin = CopyOrigin.KEPT if copy.member else known.origin
-                self.add(replace(known, origin=origin, time=known.time or copy.time))
+                kind = CopyKind.KEPT if copy.kept.member else known.kind
+                self.inventory.add(replace(known, kind=kind, time=known.time or copy.time))
                 continue
-            row = ListedCopy(copy.name, CopyOrigin.KEPT, self.revision_of(copy), copy.time)
-            row = replace(row, auth_revision=copy.auth_revision)
-            self.add(replace(row, cluster_id=copy.cluster_id, note=copy.note, reference=copy.name))
-            self.add_opener(copy)
+            note, revision = copy.problem or copy.kept.note, self.revision_of(copy)
+            self.inventory.add(replace(copy, revision=revision, note=note), self.opener_of(copy))
 
-    def revision_of(self, copy: KeptCopy) -> int | None:
+    def revision_of(self, copy: DataCopy) -> int | None:
         """Return its revision. An estimate ends at that of a survivor with its last request."""
         if not (copy.revision and copy.last_request):
             return copy.revision
@@ -174,21 +165,28 @@ class LossSurvey:
                 revisions.append(survivor.source.revision)
         return min(revisions)
 
-    def add_opener(self, copy: KeptCopy) -> None:
-        from etcdpilot.backups.keyring import Keyring
-
-        site = next((x for x in self.sites if x.may_have(copy.member, copy.path)), None)
+    def opener_of(self, copy: DataCopy) -> Opener | None:
+        """Return None for a volume: a pod that is given up while it starts would stay behind."""
+        place = copy.kept
+        site = next((x for x in self.sites if x.may_have(place.member, place.path)), None)
         if site is None:
-            opener = partial(snapshot_at, Path(copy.path), copy.name, Keyring)
-            self.openers[copy.name] = partial(path_from, opener)
-        elif site.access.is_free:  # one that is given up while it starts would stay behind
-            self.openers[copy.name] = partial(opened_quickly, site, copy)
+            return partial(snapshot_at, Path(place.path), copy.name, Keyring)
+        return partial(opened_quickly, site, copy) if site.access.is_free else None
 
-    def refer_by_paths(self) -> None:
-        """Let commands name directories of this machine, because no cluster is selected."""
-        for name, copy in self.copies.items():
-            if parts := split_name(copy.reference):
-                self.copies[name] = replace(copy, reference=parts[1])
+    def row(self, name: str) -> ListedCopy:
+        """Return what the question shows of this copy."""
+        row = as_row(self.copies[name])
+        if row.origin is CopyOrigin.MEMBER and (site := self.site_of(name)):
+            row = replace(row, reference=kept_name(site.place.name, site.place.data))
+        if self.refers_by_paths and (parts := split_name(row.reference)):
+            row = replace(row, reference=parts[1])
+        if name in self.may_serve:
+            row = replace(row, runs=True, accepts_writes=self.may_serve[name])
+        return row
+
+    def accepting_writes(self) -> tuple[str, ...]:
+        """Name the members that still accept writes, so that their loss can grow."""
+        return tuple(sorted(name for name in self.copies if self.row(name).accepts_writes))
 
     def ranked(self, *origins: CopyOrigin) -> list[ListedCopy]:
         """Return these copies, the highest revision first. Among equals, a sound member leads."""
@@ -197,7 +195,7 @@ class LossSurvey:
             is_member = copy.origin is CopyOrigin.MEMBER
             return -(copy.revision or 0), copy.name in self.causes, not is_member, not copy.runs
 
-        return sorted((x for x in self.copies.values() if x.origin in origins), key=rank)
+        return sorted((x for x in map(self.row, self.copies) if x.origin in origins), key=rank)
 
     def best_of_each_cluster(self, origin: CopyOrigin) -> list[ListedCopy]:
         best: list[ListedCopy] = []
@@ -209,7 +207,8 @@ class LossSurvey:
     def worth_offering(self, used: str) -> list[str]:
         """Name the kept copies that go further than `used`. Beside a backup, unread ones count."""
         read = (x for x in self.ranked(CopyOrigin.MEMBER) if x.revision)
-        source = self.copies.get(used) or next((x for x in read if x.name not in self.causes), None)
+        sound = (x for x in read if x.name not in self.causes)
+        source = self.row(used) if used in self.copies else next(sound, None)
         source = source or next(iter(self.ranked(CopyOrigin.BACKUP)), None)
         is_member = source is not None and source.origin is CopyOrigin.MEMBER
         if source is not None and source.revision is None:
@@ -238,69 +237,53 @@ class LossSurvey:
         pairs = dict.fromkeys((*pairs, *((name, used) for name in read[:1])))
         deadline = asyncio.get_running_loop().time() + self.seconds
         keys = [await self.compared(*each, deadline) for each in pairs]
-        if self.seconds and used in self.openers and self.copies[used].keys is None:
+        if self.seconds and self.inventory.can_open(used) and self.copies[used].keys is None:
             await self.compared(used, used, asyncio.get_running_loop().time() + COUNTING_SECONDS)
         members = sorted(self.ranked(CopyOrigin.MEMBER), key=lambda each: each.name)
-        kept = [each for each in self.copies.values() if each.origin is CopyOrigin.KEPT]
+        kept = [each for each in map(self.row, self.copies) if each.origin is CopyOrigin.KEPT]
         return LossReport(
             self.now,
             tuple(cause for _, cause in sorted(self.causes.items())),
             (*members, *self.ranked(CopyOrigin.BACKUP), *kept),
-            dict(sorted(self.unexamined.items())),
+            dict(sorted(self.inventory.unexamined.items())),
             used,
             tuple(keys),
             offers=offers,
         )
 
     async def compared(self, given_up: str, used: str, deadline: float) -> KeyLoss:
-        result = self.counted.get((used, given_up))
-        if isinstance(result, Known):
-            result = Known(result.value.reversed())
-        elif result is None:
-            result = self.counted[given_up, used] = await self.count(given_up, used, deadline)
+        """Count the keys that `used` lacks, and note how many each of the two copies has."""
+        result = await self.inventory.differences(given_up, used, deadline)
         if isinstance(result, Unknown):
-            return KeyLoss(self.copies[given_up], self.copies[used], why_not=result.why)
-        self.copies[given_up] = replace(self.copies[given_up], keys=result.value.keys_before)
-        if self.copies[given_up].accepts_writes:  # show the revision that was counted
-            revision = result.value.revision_before
-            self.copies[given_up] = replace(self.copies[given_up], revision=revision)
-        self.copies[used] = replace(self.copies[used], keys=result.value.keys_after)
-        return KeyLoss(self.copies[given_up], self.copies[used], result.value)
-
-    async def count(self, given_up: str, used: str, deadline: float) -> Known[KeyCounts] | Unknown:
-        if unread := [name for name in (given_up, used) if name not in self.openers]:
-            return Unknown(f"the data of {unread[0]} was not read")
-        if asyncio.get_running_loop().time() >= deadline:
-            return TOO_SLOW
-        try:
-            async with AsyncExitStack() as stack, asyncio.timeout_at(deadline):
-                before = after = await stack.enter_async_context(self.openers[given_up]())
-                if used != given_up:
-                    after = await stack.enter_async_context(self.openers[used]())
-                left = deadline - asyncio.get_running_loop().time()
-                return await count_differences(before, after, seconds=left)
-        except TimeoutError:
-            return TOO_SLOW
-        except EtcdpilotError as error:
-            return Unknown(error.summary.rstrip("."))
-        except OSError as error:
-            return Unknown(f"a temporary copy failed: {error.strerror}")
+            return KeyLoss(self.row(given_up), self.row(used), why_not=result.why)
+        counts, copy = result.value, self.copies[given_up]
+        if self.row(given_up).accepts_writes:  # show the revision that was counted
+            copy = replace(copy, revision=counts.revision_before)
+        self.inventory.add(replace(copy, keys=counts.keys_before))
+        self.inventory.add(replace(self.copies[used], keys=counts.keys_after))
+        return KeyLoss(self.row(given_up), self.row(used), counts)
 
 
-def stored_row(stored: StoredCopies, name: str, revision: int | None) -> ListedCopy:
-    manifest = stored.manifests.get(name)
-    time, keys = (manifest.taken_at, manifest.keys) if manifest else (None, None)
+def as_row(copy: DataCopy) -> ListedCopy:
+    """Return the part of a copy that reports and the Python API show."""
     return ListedCopy(
-        name, CopyOrigin.BACKUP, revision, time, keys, reference=name * bool(manifest)
+        copy.name,
+        ORIGINS[copy.kind],
+        copy.revision,
+        copy.time,
+        copy.keys,
+        "" if copy.cluster_id == ANOTHER_CLUSTER else copy.cluster_id,
+        runs=copy.runs,
+        accepts_writes=bool(copy.leader),
+        is_cluster=bool(copy.leader),
+        note=copy.note,
+        reference=copy.reference,
+        auth_revision=copy.auth_revision,
+        leader=copy.leader,
+        member_ids=frozenset(member.id for member in copy.members),
     )
 
 
-@asynccontextmanager
-async def path_from(opener: Opener) -> AsyncIterator[Path]:
-    async with opener() as file:
-        yield file.path
-
-
-def too_slow() -> AbstractAsyncContextManager[Side]:
+def too_slow() -> AbstractAsyncContextManager[BackupInput]:
     """Stand in for opening a copy that would have to be downloaded or rebuilt for a long time."""
     raise TimeoutError

@@ -13,7 +13,7 @@ from etcdpilot.hosts.data_directory.data_files import download
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.observing.starts.kept_copies import fetch_kept, layout_at
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.kept_copies import files_at_site
@@ -23,17 +23,17 @@ LARGEST_REPLAYED = 2 << 20  # of the database, and of the WAL
 
 
 @asynccontextmanager
-async def opened_quickly(site: CopySite, copy: KeptCopy) -> AsyncIterator[Path]:
+async def opened_quickly(site: CopySite, copy: DataCopy) -> AsyncIterator[BackupInput]:
     """Yield a database with all writes of a copy, or of the present data. Raise TimeoutError."""
     with private_folder(copy.name) as folder:
         async with site.shell() as run:
-            if copy.path == site.place.data:
+            if copy.kept.path == site.place.data:
                 matches = [(await layout_at(run, site.place)).live]
             else:
                 there = await files_at_site(run, site)
-                matches = [x for x, _ in there if site.path_of(x.path) == copy.path]
+                matches = [x for x, _ in there if site.path_of(x.path) == copy.kept.path]
             if not matches or (database := matches[0].database) is None:
-                raise HostFailed(copy.member, f"{copy.name} has no database.")
+                raise HostFailed(copy.kept.member, f"{copy.name} has no database.")
             if database.size > LARGEST_FETCHED:
                 raise TimeoutError
             await download(run, database.path, database.size, folder / "db")
@@ -42,14 +42,14 @@ async def opened_quickly(site: CopySite, copy: KeptCopy) -> AsyncIterator[Path]:
             if not is_complete:
                 if size > LARGEST_REPLAYED or len(matches[0].logs) > 1:
                     raise TimeoutError
-                await fetch_kept(run, copy.member, matches[0], folder / "data")
+                await fetch_kept(run, copy.kept.member, matches[0], folder / "data")
         if is_complete:
-            yield folder / "db"
+            yield BackupInput(folder / "db", copy.name, is_temporary=True)
             return
         if any(map(is_long, folder.glob("data/member/wal/*.wal"))):
             raise TimeoutError
         async with readable(BackupInput(folder / "data", copy.name, is_temporary=True)) as snapshot:
-            yield snapshot.path
+            yield snapshot
 
 
 def extent_of(path: Path) -> tuple[int, int]:

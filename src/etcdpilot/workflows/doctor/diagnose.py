@@ -51,7 +51,7 @@ from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.runs import stopped_by_down
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_managed_starts
-from etcdpilot.workflows.change.inventory import Inventory, is_in_doubt, with_copies
+from etcdpilot.workflows.change.member_copies import MemberReader, is_in_doubt, with_copies
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
     answering_on_left_hosts,
@@ -110,7 +110,7 @@ async def with_full_disks_searched(
         return evidence
     from etcdpilot.workflows.doctor.full_disks import with_fillers
 
-    return await with_fillers(Inventory(evidence, connection, context), recent)
+    return await with_fillers(MemberReader(evidence, connection, context), recent)
 
 
 async def with_logs(

@@ -17,7 +17,7 @@ from etcdpilot.model.state.rebuild_record import RebuildRecord, has_joined_as, r
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.members.member_status import former_cluster_at
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.change.inventory import is_in_old_data
+from etcdpilot.workflows.change.member_copies import is_in_old_data
 from etcdpilot.workflows.context.external import open_endpoints
 
 

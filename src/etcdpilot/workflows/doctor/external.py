@@ -37,7 +37,7 @@ from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_installed_starts
-from etcdpilot.workflows.change.inventory import is_in_doubt, with_copies
+from etcdpilot.workflows.change.member_copies import is_in_doubt, with_copies
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.doctor.diagnose import (
     ask_members,

@@ -16,15 +16,16 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
+from etcdpilot.model.losses import CopyOrigin, DataTrouble, LossReport
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.histories import worth_offering
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
-from etcdpilot.workflows.backup.losses import restore_command_for, snapshot_row, start_survey
+from etcdpilot.workflows.backup.losses import copy_of_source, restore_command_for, start_survey
 from etcdpilot.workflows.change.gate import STORE_SECONDS
-from etcdpilot.workflows.change.inventory import Inventory
+from etcdpilot.workflows.change.member_copies import MemberReader
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
 from etcdpilot.workflows.context.pod_sites import foreign_sites
@@ -158,18 +159,18 @@ async def add_diagnosed(
     survey.aliases = {member.name: member.location.name for member in failed_members(evidence)}
     for cause in data_faults(evidence):
         survey.causes.setdefault(cause.member, cause)
-    survey.returned = dict.fromkeys(survey.returned, False)
-    survey.returned |= {member.name: True for member in evidence.returned if member.has_leader}
-    survey.returned |= {member.name: True for member in serving_apart(evidence)}
-    inventory = Inventory(evidence, connection, None)
-    for copy in (*answering_copies(evidence), *evidence.copies):
+    survey.may_serve = dict.fromkeys(survey.may_serve, False)
+    survey.may_serve |= {member.name: True for member in evidence.returned if member.has_leader}
+    survey.may_serve |= {member.name: True for member in serving_apart(evidence)}
+    reader = MemberReader(evidence, connection, None)
+    for diagnosed in (*answering_copies(evidence), *evidence.copies):
+        copy = replace(diagnosed, keys=None, runs=False)  # the diagnosis has only estimated these
         if copy.url:
-            client, serves = inventory.client_at(copy.url), bool(copy.leader)
-            survey.add_running(copy.name, client, copy.revision, copy.cluster_id, serves=serves)
+            survey.add_running(copy, reader.client_at(copy.url))
         elif copy.name not in survey.copies:
-            survey.add(ListedCopy(copy.name, CopyOrigin.MEMBER, copy.revision))
+            survey.inventory.add(copy)
     names = {member.name for member in platform.picture.members} | survey.copies.keys()
-    await survey.add_stopped(sorted(names - survey.openers.keys()))
+    await survey.add_stopped(sorted(x for x in names if not survey.inventory.can_open(x)))
 
 
 async def report_of_histories(survey: LossSurvey, platform: RepairPlatform) -> LossReport:
@@ -209,7 +210,9 @@ def likely_source(
     restore = unfinished(platform.context.state) if isinstance(platform, OwnMembers) else None
     if restore and any(repair.move.cure is Cure.FINISH_REBUILD for repair in repairs):
         path = restore.source.path
-        survey.add(replace(snapshot_row(restore.source, None), reference=path), Path(path))
+        survey.add_snapshot(
+            replace(copy_of_source(restore.source, None), reference=path), Path(path)
+        )
         return restore.source.name
     if run.backup and any(map(restores_backup, repairs)):
         add_plain_file(survey, run.backup)
@@ -231,8 +234,9 @@ def add_plain_file(survey: LossSurvey, name: str) -> None:
     """
     with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
         written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
-        row = ListedCopy(name, CopyOrigin.BACKUP, read_revisions(database).current, written)
-        survey.add(replace(row, note="age of the file", reference=name), Path(name))
+        revision = read_revisions(database).current
+        copy = DataCopy(name, "", revision=revision, kind=CopyKind.BACKUP, time=written)
+        survey.add_snapshot(replace(copy, note="age of the file", reference=name), Path(name))
 
 
 def restores_backup(repair: Repair) -> bool:

@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 import pytest
 
 from etcdpilot.console.recovery.undo_events import is_of_directories, summary_of
-from etcdpilot.model.reports.kept_copies import KeptCopy
 from etcdpilot.model.reports.undo_events import events_of
 from etcdpilot.model.state.restore_record import GivenUpCopy
+from tests.unit.kept_copies import kept_copy
 
 
 def event_with(name):
@@ -29,8 +29,8 @@ def test_data_that_was_only_saved_is_not_called_replaced():
 @pytest.mark.parametrize(("revision", "used"), [(9, "b"), (8, "a")])
 def test_a_damaged_best_copy_is_salvaged_unless_another_has_its_writes(revision, used):
     now = datetime.now(UTC)
-    kept = [KeptCopy("a", "/old", problem="damaged"), KeptCopy("b", "/old", revision=revision)]
+    kept = [kept_copy("a", "/old", problem="damaged"), kept_copy("b", "/old", revision=revision)]
     ranks = zip(kept, ((1, 9), (0, revision)), strict=True)
-    recorded = [GivenUpCopy(x.member, rank=y, name=x.name, noted_at=now) for x, y in ranks]
+    recorded = [GivenUpCopy(x.kept.member, rank=y, name=x.name, noted_at=now) for x, y in ranks]
     (event,) = events_of(recorded, [], kept, "")
-    assert event.source.member == used
+    assert event.source.kept.member == used

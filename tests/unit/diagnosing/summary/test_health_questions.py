@@ -12,12 +12,12 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.summary.questions import health_answers
 from etcdpilot.libs.wal.origin import LogOrigin
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.health_answers import Overall, Reply
-from etcdpilot.model.reports.kept_copies import KeptCopy
 from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
 from etcdpilot.model.state.locks import RunningChange
@@ -37,16 +37,17 @@ from tests.unit.doctor_evidence import (
     desired,
     member,
 )
+from tests.unit.kept_copies import kept_copy
 
 ID, THEN = f"{CLUSTER_ID:x}", int(NOW.timestamp())
 BACKUP = LastBackup("c1/b", "s3://b/c1/b.db", 6000, NOW, NOW, ID)
 MISSED = BackupMark(BACKUP, LastWrite("6b", 6000, 1, 0), missed_at=5000)
 ORIGIN = LogOrigin(THEN - 100, frozenset({1, 2, 3}), 1, CLUSTER_ID)
+FOUNDERS = tuple(MemberEntry(number, f"m{number}", (), (), False) for number in (1, 2, 3))
 OLD = NearbyCopy(
-    KeptCopy("m1", "/data/member.bak", revision=40, cluster_id=ID),
+    kept_copy("m1", "/data/member.bak", revision=40, cluster_id=ID, members=FOUNDERS),
     ORIGIN._replace(began=THEN - 9000),
     THEN - 200,
-    ((1, "m1"), (2, "m2"), (3, "m3")),
 )
 EMPTY_START = DataStart("m1", origin=ORIGIN, copies=(OLD,))
 
@@ -61,6 +62,14 @@ def past(start=EMPTY_START, marks=(), **more):
 
 def beside(**changes):
     return replace(EMPTY_START, copies=(replace(OLD, **changes),))
+
+
+def entry(member_id, name):
+    return MemberEntry(member_id, name, (), (), is_learner=False)
+
+
+def beside_cluster_of(*members):
+    return beside(copy=replace(OLD.copy, members=members))
 
 
 def errors_in(evidence):
@@ -129,7 +138,7 @@ NO_LOSSES = {
     "a later copy of the database": past(beside(origin=None, written=THEN)),
     "an earlier copy of the same data": past(SAME),
     "a copy without writes": past(beside(copy=replace(OLD.copy, revision=1))),
-    "one member had run alone": past(beside(members=((9, "m1"),))),
+    "one member had run alone": past(beside_cluster_of(entry(9, "m1"))),
     "destroy": past(beside(is_ours=True, copy=replace(OLD.copy, cluster_id="d"))),
     "destroy with a fixed token": past(built_at=THEN - 101),
     "a restore by hand": past(DataStart("m1", restored_at=THEN + 5), (MISSED,), has_file=True),
@@ -148,7 +157,7 @@ def test_what_somebody_has_chosen_is_no_loss(name):
 
 
 def test_no_rebuild_is_advised_while_the_old_cluster_may_serve_elsewhere():
-    (finding,) = diagnose(past(beside(members=(*OLD.members, (4, "far")))))
+    (finding,) = diagnose(past(beside_cluster_of(*FOUNDERS, entry(4, "far"))))
     assert finding.remedy.commands[0].verb == "doctor" and "--rebuild" not in str(finding.remedy)
 
 

@@ -10,7 +10,7 @@ import etcdpilot
 from etcdpilot.hosts.data_directory.kept_deletion import delete_files, inspect_files
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.pruned_copies import Hold
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 
@@ -26,7 +26,7 @@ class Folders:
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("x")
         self.members = [MemberLocation("a", {}, str(self.data), LogSource())]
-        self.copy = KeptCopy("a", str(self.old), parts=(f"{self.old}/snap", f"{self.old}/wal"))
+        self.copy = KeptPlace("a", str(self.old), parts=(f"{self.old}/snap", f"{self.old}/wal"))
 
     async def delete(self, fingerprint="", before=""):
         async def run(doing, script, *words):

@@ -276,7 +276,7 @@ async def test_the_gate_reads_only_the_data_that_matters(
     evidence = cluster_evidence() if has_quorum else replace(cluster_evidence(), members=())
     inventory = Mock(places_of=Mock(return_value=[]), take=AsyncMock(return_value=()))
     monkeypatch.setattr(gate, "look_and_compare", AsyncMock(return_value=evidence))
-    monkeypatch.setattr(gate, "Inventory", Mock(return_value=inventory))
+    monkeypatch.setattr(gate, "MemberReader", Mock(return_value=inventory))
     wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
     await gate.evidence_for_plan(
         Mock(wanted=wanted, volume_copies=()), AffectedMembers(frozenset(starting), frozenset({B}))

@@ -15,7 +15,7 @@ from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.context.stored_copies import StoredCopies
+    from etcdpilot.workflows.context.inventory import Inventory
 
 LATEST = ("restore", "latest")
 
@@ -61,7 +61,7 @@ async def with_best_backup(
 
 
 async def newer_kept_copies(
-    context: ClusterContext, inputs: PlanningInput, stored: StoredCopies
+    context: ClusterContext, inputs: PlanningInput, stored: Inventory
 ) -> Remedy:
     """Return a line for each set-aside copy of the data that may be newer than every backup."""
     from etcdpilot.workflows.backup.losses import start_survey

@@ -17,7 +17,8 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.observing.starts.failed_starts import examine, start_damage
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
-from etcdpilot.workflows.context.stored_copies import StoredCopies
+from etcdpilot.workflows.context.inventory import Inventory
+from etcdpilot.workflows.context.stored_copies import add_folder
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 
 
@@ -127,16 +128,16 @@ class ForeignSurvivors(SurvivorCollector):
         evidence = await examine(member.run_script, member.place, with_data=False)
         return bool(evidence.runs)
 
-    async def own_snapshots(self) -> StoredCopies:
+    async def own_snapshots(self) -> Inventory:
         """List the snapshots that k3s and RKE2 have saved beside the members' data."""
         ids = {report.cluster_id for report in self.reports} - {""}
-        stored = StoredCopies(tuple(sorted(ids)))
+        stored = Inventory(tuple(sorted(ids)))
         for member in self.members.values():
             place = member.place
             usual = place.data.endswith("/db/etcd") and f"{posixpath.dirname(place.data)}/snapshots"
             for folder in dict.fromkeys((usual, place.options.get("etcd-snapshot-dir"))):
                 if folder:
-                    await stored.add_folder(member.run_script, folder, place.host)
+                    await add_folder(stored, member.run_script, folder, place.host)
         return stored
 
     def entry_of(

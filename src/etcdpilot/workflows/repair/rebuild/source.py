@@ -287,17 +287,15 @@ class Chooser:
                 each.place.data for each in members.values() if each.place.host == member.place.host
             )
             sites.append(CopySite.at(member.run_script, replace(member.place, name=name), beside))
-        survey = LossSurvey(datetime.now(UTC), sites)
+        is_by_path = self.site.rules.is_one_directory
+        survey = LossSurvey(datetime.now(UTC), sites, refers_by_paths=is_by_path)
         await add_survivors(survey, survivors)
         if not self.has_stopped:
             # Members that answer may have a quorum only if they are apart, or if all is well.
             may_serve = bool(decision.rivals or decision.given_up) or must_go_back(self.run)
             may_serve |= self.repair.stops_quorum
-            for name in survey.copies.keys() & set(self.site.running):
-                survey.add(replace(survey.copies[name], accepts_writes=may_serve))
+            survey.may_serve = dict.fromkeys(self.site.running, may_serve)
         await survey.add_kept(None)
-        if self.site.rules.is_one_directory:
-            survey.refer_by_paths()
         loss = await loss_by_decision(survey, survivors, decision, way_to_rebuild)
         is_limited = self.repair.consent.shown is not None and not decision.rivals
         return replace(loss, asks_again=is_limited)

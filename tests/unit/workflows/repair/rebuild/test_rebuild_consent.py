@@ -24,7 +24,7 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.workflows.backup.member_reading import MemberReading
-from etcdpilot.workflows.context.stored_copies import StoredCopies
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.repair.rebuild import files, source
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
@@ -81,7 +81,7 @@ class Disks:
             readings[name].copy_error = error
         readings["m1"].damage = ("its WAL",) if self.is_damaged else ()
         readings["m1"].v2_keys = self.v2_keys
-        survivors.stored = StoredCopies(copies={each.name: each for each in self.stored})
+        survivors.stored = Inventory(copies={each.name: each for each in self.stored})
         yield "reading"
 
 

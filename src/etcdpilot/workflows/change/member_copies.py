@@ -1,4 +1,4 @@
-"""Lists the copies of the data that members have, and collects the evidence to compare them."""
+"""Reads the copies of the data that members have, and collects the evidence to compare them."""
 
 from __future__ import annotations
 
@@ -60,22 +60,20 @@ async def with_copies(
 
     With `reads_volumes`, temporary pods may be created to read volumes.
     """
-    inventory = Inventory(evidence, connection, context, reads_volumes)
+    reader = MemberReader(evidence, connection, context, reads_volumes)
     silent = [each for each in evidence.starts if not failed_member(each, evidence).works]
     examined = {each.location.name for each in silent}
     refusing = [each.name for each in serving_apart(evidence) if each.name not in examined]
     returned = [member.name for member in evidence.returned]
-    unexamined = inventory.places_of(
-        dict.fromkeys((*returned, *leaving_voters(evidence), *refusing))
-    )
-    copies = await inventory.take([*silent, *map(unread, unexamined)])
+    unexamined = reader.places_of(dict.fromkeys((*returned, *leaving_voters(evidence), *refusing)))
+    copies = await reader.take([*silent, *map(unread, unexamined)])
     return replace(evidence, copies=contested(copies))
 
 
 def leaving_voters(evidence: ClusterEvidence) -> list[str]:
     """Name the voters that do not work, have left the cluster file, and were not examined yet.
 
-    No rule reads their data, so the inventory must.
+    No rule reads their data, so `MemberReader` must.
     """
     leaving = evidence.wanted.former_names if evidence.wanted else ()
     examined = {each.location.name for each in evidence.starts}
@@ -101,7 +99,7 @@ class ReadCopy(NamedTuple):
 
 
 @dataclass
-class Inventory:
+class MemberReader:
     """Reads each member's copy of the data, and judges whether the quorum has its writes.
 
     With `reads_volumes`, it may create temporary pods for that.

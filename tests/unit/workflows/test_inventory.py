@@ -1,0 +1,41 @@
+"""The inventory lists every copy, and reads no pair of them twice."""
+
+import asyncio
+from contextlib import nullcontext
+
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.workflows.context.inventory import Inventory
+from tests.unit.kept_copies import kept_copy
+from tests.unit.observing.test_kept_copies import write_database
+
+
+def test_members_of_one_name_on_two_hosts_both_have_their_copy_listed():
+    inventory = Inventory()
+    for _ in range(2):
+        inventory.add_kept(kept_copy("default", "/etcd.old", host) for host in ("one", "two"))
+    assert [copy.kept.host for copy in inventory.newest_first()] == ["one", "two"]
+
+
+async def test_a_pair_of_copies_is_read_once_for_both_directions(tmp_path):
+    inventory, opened = Inventory(), []
+
+    def add(name, keys):
+        def opener():
+            opened.append(name)
+            return nullcontext(BackupInput(tmp_path / name, name))
+
+        write_database(tmp_path / name, keys)
+        inventory.add(DataCopy(name, ""), opener)
+
+    add("old", 3)
+    add("new", 5)
+    inventory.add(DataCopy("unread", ""))
+    deadline = asyncio.get_running_loop().time() + 600
+    back = (await inventory.differences("new", "old", deadline)).value
+    forth = (await inventory.differences("old", "new", deadline)).value
+    assert (back.lost, back.added, forth.lost, forth.added) == (2, 0, 0, 2)
+    assert opened == ["new", "old"]
+    unknown = await inventory.differences("old", "unread", deadline)
+    assert unknown == Unknown("the data of unread was not read")
