@@ -1,6 +1,6 @@
 """Checks every plan before it stops, starts, fills or gives up a copy of the data: the gate.
 
-It takes the inventory (`reader.py`), and lets `planning/checks/copies.py` decide. A plan that
+It reads the copies (`member_copies.py`), and lets `planning/checks/copies.py` decide. A plan that
 would lose a write without consent gets a refusal, which names the answers.
 """
 
