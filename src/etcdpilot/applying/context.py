@@ -1,7 +1,10 @@
 """What steps need: the cluster, its hosts, the state directory, and what this run has found out."""
 
+from __future__ import annotations
+
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 from etcdpilot.applying.host_lock import HeldLock
 from etcdpilot.backups.interface import SnapshotStore
@@ -32,6 +35,10 @@ from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal
 from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.save import Saved
+    from etcdpilot.observing.members.digests import Digests
 
 NOW_SECONDS = 0.05
 
@@ -68,6 +75,8 @@ class StepContext:
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     planned: tuple[PlannedStep, ...] = ()
     compacted: set[str] = field(default_factory=set)  # members that have finished a compaction
+    save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
+    digests: Digests | None = None  # of the voters, from that time
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 

@@ -11,6 +11,7 @@ from etcdpilot.applying import (
     data,
     failover,
     files,
+    late_comparison,
     members,
     peer_probe,
     rollout_watch,
@@ -229,7 +230,7 @@ class StepExecutor(StepContext):
             case StartLearner():
                 return services.start_learner(step, self)
             case PromoteLearner():
-                return members.promote(step, self)
+                return late_comparison.promote_if_equal(step, self)
             case RemoveMember():
                 return members.remove(step, self)
             case UpdateMember():

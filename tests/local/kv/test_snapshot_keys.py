@@ -63,7 +63,8 @@ async def compact(etcd):
 
 async def from_snapshot(etcd, first, prefix=b"", ahead=0):
     revision = first.header.revision + ahead
-    keys = snapshot_keys.measured_keys(etcd, prefix, revision, first, checksum_of, "reading")
+    sent = etcd.maintenance.snapshot()
+    keys = snapshot_keys.measured_keys(sent, prefix, revision, first, checksum_of, "reading")
     return [each async for each in keys]
 
 

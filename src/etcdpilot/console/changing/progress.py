@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import click
@@ -15,7 +16,7 @@ import click
 from etcdpilot.console.errors import wants_json
 from etcdpilot.console.text import clean
 from etcdpilot.model.reports.progress import DownloadProgress
-from etcdpilot.model.units import size
+from etcdpilot.model.units import briefly, size
 
 if TYPE_CHECKING:
     from rich.progress import Progress as Bars
@@ -50,7 +51,15 @@ class ProgressDisplay:
                 self.draw(what)
         elif now - self.printed.setdefault(what, begun) > LINE_EVERY_SECONDS and not wants_json():
             self.printed[what] = now
-            click.echo(clean(f"… {what}: {self.amount(what)}"), err=True)
+            click.echo(clean(f"… {what}: {self.amount(what)}{self.time_left(what)}"), err=True)
+
+    def time_left(self, what: str) -> str:
+        """Estimate the rest of a transfer by its speed, as in ", 12 s left", or return ""."""
+        done, total = self.amounts(what)
+        if not 0 < done < total:
+            return ""
+        seconds = (time.monotonic() - self.begun[what]) * (total - done) / done
+        return f", {briefly(timedelta(seconds=seconds))} left"
 
     def amounts(self, what: str) -> tuple[int, int]:
         """Return the bytes that all parts of a transfer have moved, and their total."""

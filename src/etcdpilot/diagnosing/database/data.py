@@ -36,6 +36,7 @@ def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
 def differences_in(evidence: ClusterEvidence) -> Iterator[Difference]:
     """Compare the members' hashes, and yield each difference with the groups that disagree."""
     filled = {copy.name for copy in evidence.copies if copy.log.was_filled}
+    filled |= {each.name for each in evidence.members if each.entry and each.entry.is_learner}
     return differences(digests_in(evidence), filled)
 
 

@@ -95,7 +95,8 @@ async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
             status = await client.maintenance.status() if first.more else None
             if status and snapshot_keys.prefers_snapshot(status, prefix, first):
                 root = Branch()
-                sizes = snapshot_keys.measured_keys(client, prefix, revision, first, size_of, what)
+                sent = client.maintenance.snapshot()
+                sizes = snapshot_keys.measured_keys(sent, prefix, revision, first, size_of, what)
                 async for key, size in sizes:
                     root.add(parts_of(key, prefix, depth), size)
                 return root

@@ -1,5 +1,7 @@
 """Steps that change the members of a cluster, or their leader."""
 
+from collections.abc import Iterable
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.sentences import listed
@@ -101,6 +103,7 @@ class PromoteLearner(StepFacts):
     """Make a learner a voter, once it has caught up."""
 
     member: str
+    if_equal: tuple[str, ...] = ()  # the voters that must first be seen to have the same keys
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
     hosts = ()
@@ -111,7 +114,13 @@ class PromoteLearner(StepFacts):
         return before.with_state(self.member, MemberState.VOTING)
 
     def __str__(self) -> str:
-        return f"promote {self.member} to voter"
+        condition = f", if {listed(self.if_equal)} have the same keys" if self.if_equal else ""
+        return f"promote {self.member} to voter{condition}"
+
+
+def voters_to_compare(steps: Iterable[object]) -> tuple[str, ...]:
+    """Name the voters for whose comparison a promotion among these steps waits."""
+    return next((step.if_equal for step in steps if isinstance(step, PromoteLearner)), ())
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,6 +39,8 @@ from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.member_status import cause_of, read_a_key
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.libs.key_value import KeyValue
@@ -59,6 +61,7 @@ class AnsweringMember:
 
     client: CoreClient
     status: MemberStatus
+    snapshot: Path | None = None  # that it has sent since that status, and need not send again
 
 
 async def digests_of(
@@ -162,13 +165,23 @@ async def hashes_of_snapshots(members: Mapping[str, AnsweringMember]) -> Digests
     try:
         for name, member in members.items():
             first_pages[name] = await member.client.kv.range(
-                b"", prefix=True, limit=FIRST_PAGE, revision=revision, serializable=True
+                b"",
+                prefix=True,
+                limit=FIRST_PAGE,
+                revision=revision,
+                serializable=True,
+                keys_only=True,
             )
             if not snapshot_keys.prefers_snapshot(member.status, b"", first_pages[name]):
                 return None
         for name, first in first_pages.items():
-            client, value, what = members[name].client, 0, f"reading the keys of {name}"
-            keys = snapshot_keys.measured_keys(client, b"", revision, first, checksum_of, what)
+            file, value, what = members[name].snapshot, 0, f"reading the keys of {name}"
+            snapshot = (
+                snapshot_keys.SnapshotFile(file)
+                if file
+                else members[name].client.maintenance.snapshot()
+            )
+            keys = snapshot_keys.measured_keys(snapshot, b"", revision, first, checksum_of, what)
             async for _, checksum in keys:
                 value = with_checksum(value, checksum)
             hashes[name] = Known(HashOfPresentKeys(value, revision))

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 from google.protobuf.message import DecodeError
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.page_stream import PageStream
@@ -28,6 +27,9 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
     import sqlite3
+    from pathlib import Path
+
+    from etcdpilot.etcd.api.snapshots import SnapshotStream
 
 Measure = Callable[[KeyValue | pb.KeyValue], int]
 USE_RANGE_READS = (ClusterFailed, Corrupt, ImportError)  # some Pythons lack sqlite3
@@ -36,6 +38,7 @@ SMALLEST = 2**30  # less is usually in the page cache, where range reads are fas
 LARGEST = 9 * 2**30  # from 10 GiB on, a write that grows the file can wait for the snapshot's end
 SURPLUS = 3  # a snapshot may have so many times the bytes and records that are wanted
 RANDOM_READ = 16 * 1024  # bytes that are read in order in the time of one key
+PIECE = 4 << 20
 ROWS_AT_ONCE = 200  # each statement hands Python's lock to the thread that receives
 SCHEMA = """PRAGMA journal_mode = OFF; PRAGMA cache_size = -24000;
 CREATE TABLE records (key, name, page, measured, PRIMARY KEY (key, name DESC, page)) WITHOUT ROWID"""
@@ -48,8 +51,26 @@ def prefers_snapshot(status: MemberStatus, prefix: bytes, first: RangeResult) ->
     quota = status.db_size_quota or (DEFAULT_QUOTA if size < DEFAULT_QUOTA else None)
     if not first.more or not SMALLEST < size < LARGEST or is_nearly_full(size, quota):
         return False
-    for_each_key = SURPLUS * fmean(len(kv.key) + len(kv.value) for kv in first.kvs)
-    return first.count * max(for_each_key, 0 if prefix else RANDOM_READ) >= size
+    if not prefix:  # the first values say nothing about the others
+        return max(SURPLUS * status.most_in_use, first.count * RANDOM_READ) >= size
+    return first.count * SURPLUS * fmean(len(kv.key) + len(kv.value) for kv in first.kvs) >= size
+
+
+class SnapshotFile:
+    """Gives a snapshot that was saved in pieces, like the stream from its member."""
+
+    def __init__(self, path: Path) -> None:
+        self.path, self.size, self.total = path, 0, 0
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        try:
+            self.total = self.path.stat().st_size
+            with self.path.open("rb") as file:
+                while piece := await asyncio.to_thread(file.read, PIECE):
+                    self.size += len(piece)
+                    yield piece
+        except OSError as error:
+            raise ClusterFailed(f"{self.path} cannot be read: {error.strerror}.") from error
 
 
 @contextmanager
@@ -65,7 +86,7 @@ def table_of_records() -> Iterator[sqlite3.Connection]:
 
 
 async def measured_keys(
-    client: CoreClient,
+    snapshot: SnapshotStream | SnapshotFile,
     prefix: bytes,
     revision: int,
     first: RangeResult,
@@ -77,7 +98,7 @@ async def measured_keys(
     They must match `first`, the first page of a range read. A compaction meanwhile can only lower
     their count. A proxy with a namespace changes their names."""
     with table_of_records() as records:
-        in_use = await receive(client, records, measure, first.count, what)
+        in_use = await receive(snapshot, records, measure, first.count, what)
         end, newest, previous, count = name_after(revision), b"", b"", 0
         rows = records.execute("SELECT * FROM records ORDER BY key, name DESC")
         while some := rows.fetchmany(ROWS_AT_ONCE):
@@ -97,10 +118,14 @@ async def measured_keys(
 
 
 async def receive(
-    client: CoreClient, records: sqlite3.Connection, measure: Measure, keys: int, what: str
+    snapshot: SnapshotStream | SnapshotFile,
+    records: sqlite3.Connection,
+    measure: Measure,
+    keys: int,
+    what: str,
 ) -> bytearray:
     """Store a row for each record, also of free pages. Return which pages are in use."""
-    snapshot, pages = client.maintenance.snapshot(), None
+    pages = None
     async for piece in snapshot:
         pages = pages or PageStream(piece)
         rows = []

@@ -31,7 +31,7 @@ from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
-from etcdpilot.model.steps.member_steps import MoveLeader
+from etcdpilot.model.steps.member_steps import MoveLeader, voters_to_compare
 from etcdpilot.model.steps.steps import MoveData
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
@@ -39,6 +39,11 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
+from etcdpilot.workflows.change.late_comparison import (
+    gives_up_no_write,
+    voters_to_compare_late,
+    with_late_comparison,
+)
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
@@ -62,19 +67,37 @@ async def through_gate(
     `consent`. Data that cannot be compared is copied before a leader may overwrite it, or named in
     a warning. The history is settled first, because the other checks assume that there is one.
 
-    `effort` limits the comparison of the members before one of them is copied.
+    `effort` limits the comparison of the members before one of them is copied. A complete one of
+    large databases may be left to the promotion (`late_comparison.py`).
     """
     affected = await affected_members(plan, context)
     if affected.closing:
         plan = await with_stops_judged(plan, context)
     if (affected.abandoned or affected.dropped) and not plan.refusals:
         plan = await with_clearance_checked(plan, affected, context)
-    if plan.refusals or not affected.is_any:
+    if plan.refusals:
         return plan
-    effort = effort if affected.filled else Effort.NONE
-    # Only the volume of a history that is given up shows whether it needs a way back.
-    reads_volumes = bool(consent.keeps) and context.lock is not None
-    evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=reads_volumes)
+    late = await voters_to_compare_late(plan, affected, context, effort)
+    if not affected.is_any:  # such as the promotion that an interruption has left
+        return with_late_comparison(plan, late)
+    if late and (evidence := await evidence_if_nothing_is_given_up(plan, affected, context)):
+        plan = with_late_comparison(plan, late)
+    else:
+        effort = effort if affected.filled else Effort.NONE
+        # Only the volume of a history that is given up shows whether it needs a way back.
+        mounts = bool(consent.keeps) and context.lock is not None
+        evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=mounts)
+    return await with_copies_checked(plan, affected, evidence, context, consent)
+
+
+async def with_copies_checked(
+    plan: Plan,
+    affected: AffectedMembers,
+    evidence: ClusterEvidence,
+    context: ClusterContext,
+    consent: Consent,
+) -> Plan:
+    """Judge a plan that starts, fills or gives up members by the copies of the data."""
     copies = evidence.copies
 
     # 1. Between histories, only the user chooses.
@@ -110,6 +133,15 @@ async def through_gate(
     if context.wanted.has_hosts and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
     return checks.with_copies_kept(plan, affected, copies, consent)
+
+
+async def evidence_if_nothing_is_given_up(
+    plan: Plan, affected: AffectedMembers, context: ClusterContext
+) -> ClusterEvidence | None:
+    """Return the evidence without a comparison of keys, if no member leaves with any write."""
+    leaving = replace(affected, set_aside=affected.set_aside | affected.removed)
+    evidence = await evidence_for_plan(context, leaving, Effort.NONE, plan)
+    return evidence if gives_up_no_write(affected, evidence.copies) else None
 
 
 async def with_deleted_files_warning(plan: Plan, context: ClusterContext) -> Plan:
@@ -303,6 +335,8 @@ def with_difference_settled(
             is_leader = as_hex(outlier.leader) == outlier.member_id
             if is_leader:
                 plan = preceded_by(plan, [MoveLeader(outlier.name, right[0].name)])
+    if voters_to_compare(each.step for each in plan.steps):
+        return plan
     return replace(plan, warnings=(*plan.warnings, *skipped_comparison(affected, evidence)))
 
 

@@ -184,6 +184,7 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
     executor.kept_at = context.kept_at
     executor.snapshots = context.snapshots
     executor.installed = context.installed
+    executor.save_snapshot = context.save_snapshot
     executor.change_volumes = context.change_volumes
     return executor
 

@@ -30,6 +30,7 @@ from etcdpilot.workflows.context.state_places import state_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
+    from etcdpilot.backups.save import Saved
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.plans.plans import Plan
@@ -73,6 +74,7 @@ class ClusterContext:
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
+    save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
     volumes: Mapping[str, MemberData] = field(default_factory=dict)  # by member, for those steps
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last

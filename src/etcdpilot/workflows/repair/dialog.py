@@ -1,17 +1,25 @@
 """Shows the plans of a repair, saves the data before its first step, and notes each step."""
 
+from __future__ import annotations
+
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
 from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.way_back import WayBack
+from etcdpilot.model.steps.member_steps import voters_to_compare
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.report import RepairReport
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.save import Saved
 
 
 @dataclass
@@ -32,29 +40,39 @@ class RepairDialog:
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """Get the user's consent to a plan, and then save a snapshot if the dialog `saves`.
 
-        None is saved if this repair has one already, or if the plan saves its own.
+        None is saved if the plan saves its own. One that compares the voters while a learner fills
+        gives up no data, and saves the snapshot then, because the comparison reads it too.
         """
         await self.user.ask(context, plan)
         self.report.kept_at = context.kept_at
         self.report.snapshots = context.snapshots
-        has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
-        if self.saves and self.report.backup is None and not has_own:
+        steps = [each.step for each in plan.steps]
+        if not self.saves or any(isinstance(step, SaveSnapshot) for step in steps):
+            return
+        if voters_to_compare(steps):
+            context.save_snapshot = partial(self.save_snapshot, context)
+        else:
             await self.save_snapshot(context)
 
-    async def save_snapshot(self, context: ClusterContext) -> None:
+    async def save_snapshot(self, context: ClusterContext) -> Saved | None:
         """Save a snapshot in the state directory, or warn once that the repair goes on without.
 
-        It stays out of the store: wrong data must not become `latest`.
+        A repair saves only one. It stays out of the store: wrong data must not become `latest`.
         """
         from etcdpilot.workflows.backup.backups import save
 
+        if self.report.backup is not None:
+            return None
         file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
         try:
-            self.report.backup = (await save(context, file)).where
+            saved = await save(context, file)
         except EtcdpilotError as error:
             if error.what != self.report.backup_failure:
                 self.warn(f"Continuing without a backup. {error.what}")
             self.report.backup_failure = error.what
+            return None
+        self.report.backup = saved.where
+        return saved
 
     def show_event(self, event: Event) -> None:
         """Show an event, and record a finished or failed step among the changes."""

@@ -101,7 +101,9 @@ def test_without_a_terminal_a_long_copy_is_reported_only_now_and_then(
         for part in ("etcd", "etcdctl"):
             display(DownloadProgress("etcd to etcd-1", second * 2**20, 30 * 2**20, part))
         now += 1
-    assert capsys.readouterr().err == ("… etcd to etcd-1: 21.0 MiB of 60.0 MiB, 1.9 MiB/s\n")
+    assert capsys.readouterr().err == (
+        "… etcd to etcd-1: 21.0 MiB of 60.0 MiB, 1.9 MiB/s, 20 s left\n"
+    )
 
 
 def test_reporting_progress_does_not_change_the_data() -> None:

@@ -1,0 +1,117 @@
+"""A lost member of a large cluster fills while the others are compared, and votes if they agree."""
+
+import asyncio
+import shutil
+from pathlib import Path
+
+import pytest
+
+from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
+from etcdpilot.testing.local_cluster import LocalCluster
+from lab.support.etcd_versions import usual_etcd
+from lab.support.local.commands import Folder
+from lab.support.local.snapshot_lab import fill_in_bulk
+
+pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]
+
+CANARY = b"A" * 64
+OTHER = CANARY[:-1] + b"B"
+LATE = "promote etcd-2 to voter, if etcd-0 and etcd-1 have the same keys"
+# As with gigabytes, the diagnosis has no time to compare the keys. KILL ends it before it promotes.
+PROGRAM = """
+import os
+from etcdpilot.applying import late_comparison
+from etcdpilot.observing.members import digests
+from etcdpilot.observing.probes import snapshot_keys
+digests.LARGEST_FOR_BRIEF = snapshot_keys.SMALLEST = 0
+if os.environ.get("KILL"):
+    late_comparison.promote_if_equal = lambda *_: os._exit(9)
+from etcdpilot.__main__ import run
+run()
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    async def fill():
+        async with made.client(timeout=60) as client:
+            await fill_in_bulk(client, LARGEST_TO_HASH // 9000, 10_000)
+            await client.kv.put("canary", CANARY)
+            await client.kv.put("after", "it")
+
+    directory = tmp_path_factory.mktemp("late")
+    with LocalCluster(etcd=usual_etcd(), directory=directory, tls=False, timers="default") as made:
+        asyncio.run(fill())
+        yield made
+
+
+def repair(cluster, *words, **variables):
+    process = Folder.at(cluster.directory).begin_python(
+        "-c", PROGRAM, "repair", "--yes", *words, **variables
+    )
+    output = "".join(filter(None, process.communicate(timeout=600)))
+    return process.returncode, " ".join(output.split())
+
+
+def data_of(cluster, name):
+    return Path(cluster.wanted.member(name).paths.data)
+
+
+def lose_disk(cluster):
+    cluster.kill("etcd-2")
+    shutil.rmtree(data_of(cluster, "etcd-2"))
+
+
+def voters_and_canaries(cluster):
+    async def ask():
+        async with cluster.client(timeout=60) as client:
+            canaries = {}
+            for entry in (await client.at(cluster.endpoints[0]).cluster.list()).members:
+                if not entry.is_learner:
+                    pair = await client.at(entry.client_urls[0]).kv.get("canary")
+                    canaries[entry.name] = pair.value
+            return canaries
+
+    return asyncio.run(ask())
+
+
+def test_a_member_without_data_joins_first_and_votes_after_the_comparison(cluster):
+    lose_disk(cluster)
+    code, said = repair(cluster)
+    assert code == 0 and LATE in said and "not compared" not in said, said
+    assert len(list(cluster.directory.rglob("before-repair-*.db"))) == 1
+    assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": CANARY, "etcd-2": CANARY}
+
+
+def test_a_member_with_damaged_data_leaves_only_after_the_comparison(cluster):
+    cluster.kill("etcd-2")
+    database = data_of(cluster, "etcd-2") / "member/snap/db"
+    intact = database.read_bytes()
+    database.write_bytes(intact[:5000])
+    code, said = repair(cluster, "--dry-run")
+    assert "promote etcd-2 to voter" in said and LATE not in said, said
+    database.write_bytes(intact)
+    cluster.start()
+
+
+def test_a_learner_never_votes_for_a_leader_with_other_keys_even_after_an_interruption(cluster):
+    cluster.stop()
+    database = data_of(cluster, "etcd-1") / "member/snap/db"
+    database.write_bytes(database.read_bytes().replace(CANARY, OTHER))
+    cluster.start()
+    folder = Folder.at(cluster.directory)
+    folder.run("member", "move-leader", "etcd-1")
+    lose_disk(cluster)
+
+    assert repair(cluster, KILL="yes")[0] == 9
+    findings = folder.run("-o", "json", "doctor", "--compare-data", code=None).document["findings"]
+    (differ,) = (each for each in findings if each["rule"] == "DATA-002")
+    assert differ["where"] == "cluster"  # the learner gives its leader no majority
+
+    code, said = repair(cluster)
+    assert code != 0 and "different keys" in said, said
+    assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
+
+    code, said = repair(cluster, "--member", "etcd-0", "--accept-data-loss")
+    assert code == 0, said
+    assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": CANARY, "etcd-2": CANARY}
