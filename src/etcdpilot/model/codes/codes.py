@@ -149,7 +149,7 @@ PROMISES: dict[str, Explanation] = {
         "etcd has raised an alarm: the database is full (NOSPACE), or members hold different data (CORRUPT).",
         "Other changes do not repair this, and can make the damage larger. You can only raise the quota, or remove "
         "a dead or damaged member that prevents the repair.",
-        "For NOSPACE: `etcdpilot recover nospace`. For CORRUPT: `etcdpilot explain DATA-004`.",
+        "For NOSPACE: `etcdpilot repair`. For CORRUPT: `etcdpilot explain DATA-004`.",
     ),
     "I23": Explanation(
         "No disturbance while a member catches up",
@@ -202,7 +202,7 @@ FINDINGS: dict[str, Explanation] = {
         "With an expired certificate, every new connection is refused. Open connections continue, so a cluster can look "
         "healthy until its next restart.",
         "Run `etcdpilot pki renew`. It restarts no member. If members do not answer any more: "
-        "`etcdpilot pki rescue`. kubeadm renews its own files, with `kubeadm certs renew`. If a certificate is not "
+        "`etcdpilot repair`. kubeadm renews its own files, with `kubeadm certs renew`. If a certificate is not "
         "valid yet, check the clocks of the hosts.",
     ),
     "TLS-002": Explanation(
