@@ -479,6 +479,15 @@ def test_members_without_names_keep_their_findings(tmp_path: Path) -> None:
     assert "Its options are missing" in first.what
 
 
+@pytest.mark.parametrize(("served", "is_restored"), [(1, True), (7, False)])
+def test_lost_options_come_back_unless_the_host_has_moved(tmp_path, served, is_restored) -> None:
+    bare = member(tmp_path, 1, dict.fromkeys(sound(1).keys() - {"name", "data-dir"}))
+    start = start_of(bare, log=journal(sound(served), ENDS))
+    findings = diagnose(all_down(start, installed=(bare,)))
+    (lost,) = (each for each in findings if "Its options are missing" in each.what)
+    assert bool(lost.facts.edits) == is_restored
+
+
 def test_an_empty_key_in_a_section_is_not_set(tmp_path: Path) -> None:
     files = layouts({"name": "m1", "peer-transport-security": "\n  cert-file:"})["config"]
     assert "peer-cert-file" not in install(tmp_path, files).options

@@ -15,6 +15,7 @@ from etcdpilot.rendering.options import variable
 from etcdpilot.rendering.process_options import configured_options
 
 ROLES = {"EnvironmentFile": FileRole.ENVIRONMENT, "config-file": FileRole.CONFIG}
+ADVERTISED = ("advertise-client-urls", "initial-advertise-peer-urls")
 # New options are written beside the first one.
 BEGINNINGS = {FileRole.UNIT: "[Service]\nEnvironment=ETCD_NAME=x\n", FileRole.CONFIG: "name: x\n"}
 OPEN_QUOTE = re.compile(r'^Environment="(ETCD_\w+)=[^\s"\\]+$', re.MULTILINE)
@@ -66,6 +67,9 @@ def lost_options(member: MemberComparison) -> tuple[Mapping[str, str | None], st
     if member.seen.running and "listen-client-urls" in member.seen.running:
         return member.seen.running, "Its process still has them."
     if "listen-client-urls" in member.served:
+        urls = urls_in(*(member.served.get(name) or "" for name in ADVERTISED))
+        if former := sorted({url.host for url in urls if not member.may_have(url.host)}):
+            return {}, f"Its journal has them, but with {former[0]}, which is not this host's now."
         return member.served, "Its journal has the options with which it last served."
     names = (name for each in member.others for name in each.options if name in BY_NAME)
     usual = {name: member.agreed(name) for name in names}
