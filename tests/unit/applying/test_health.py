@@ -84,7 +84,8 @@ class Cluster:
             if self.catches_up:
                 del self.behind[name]
 
-        maintenance = SimpleNamespace(hash_of_keys=hash_of_keys, status=status)
+        snapshot = Mock(side_effect=ClusterFailed("Only root gets a snapshot."))
+        maintenance = SimpleNamespace(hash_of_keys=hash_of_keys, status=status, snapshot=snapshot)
         return SimpleNamespace(maintenance=maintenance, kv=SimpleNamespace(range=read, get=get))
 
     async def proof(self, *alarms):
