@@ -88,7 +88,7 @@ def test_a_member_with_damaged_data_leaves_only_after_the_comparison(cluster):
     database = data_of(cluster, "etcd-2") / "member/snap/db"
     intact = database.read_bytes()
     database.write_bytes(intact[:5000])
-    code, said = repair(cluster, "--dry-run")
+    _, said = repair(cluster, "--dry-run")
     assert "promote etcd-2 to voter" in said and LATE not in said, said
     database.write_bytes(intact)
     cluster.start()
