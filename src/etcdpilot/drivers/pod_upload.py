@@ -17,6 +17,7 @@ from etcdpilot.kube.interface import PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.spec.pods import BINARIES, PEER_PORT
 from etcdpilot.rendering.helper_pods import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
 
@@ -85,11 +86,14 @@ def request_head(size: int, release: Version) -> bytes:
 
 async def upload(stream: PodStream, path: Path, release: Version) -> None:
     """To the peer port of the receiver. Raises OSError unless it has saved the whole file."""
-    with path.open("rb") as file:
-        await stream.write(request_head(path.stat().st_size, release))
+    with path.open("rb") as file, metering("the snapshot") as meter:
+        size = path.stat().st_size
+        count = meter.begin("sending", size)
+        await stream.write(request_head(size, release))
         with suppress(ConnectionError):  # its answer says why
             while piece := await asyncio.to_thread(file.read, PIECE):
                 await asyncio.wait_for(stream.write(piece), STALLED_SECONDS)
+                count(len(piece))
     answer = b""
     while b"\r\n\r\n" not in answer:
         if not (more := await asyncio.wait_for(stream.read(), SAVING_SECONDS)):

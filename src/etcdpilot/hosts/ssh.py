@@ -21,7 +21,7 @@ from etcdpilot.hosts.scripts.inventory import IS_ETCD, KILL_LEADERLESS, KILL_SUS
 from etcdpilot.hosts.scripts.programs import REQUIRE
 from etcdpilot.hosts.setup import install, look
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.progress import DownloadProgress, reported
+from etcdpilot.model.reports.progress import DownloadProgress, metering, reported
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.locks import LockState
@@ -292,7 +292,17 @@ class SshHost:
         self, path: str, into: Path, wal: str = "", *, only_last_wal: bool = False
     ) -> None:
         try:
-            with writing(into), closing(data_download.Unpacking(into)) as unpacking:
+            with (
+                writing(into),
+                closing(data_download.Unpacking(into)) as unpacking,
+                metering(f"the data of {self.name}") as meter,
+            ):
+                count = meter.begin("fetching")
+
+                def take(piece: bytes) -> None:
+                    unpacking.feed(piece)
+                    count(len(piece))
+
                 await self.shell.pour(
                     "copying its data",
                     data_download.COPY,
@@ -300,7 +310,7 @@ class SshHost:
                     path,
                     wal,
                     "yes" if only_last_wal else "",
-                    into=unpacking.feed,
+                    into=take,
                 )
                 unpacking.end()
         except OSError as error:

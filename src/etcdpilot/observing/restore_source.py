@@ -9,7 +9,7 @@ from pathlib import Path
 from google_crc32c import extend
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, Leaf
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
 from etcdpilot.libs.snapshot.live_records import LiveRecords
@@ -26,6 +26,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import Access, Permission
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
 from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Programs, RestoreSource
 from etcdpilot.observing.members.users import grant_of
@@ -73,7 +74,7 @@ def verify_source_blocking(
     """
     identity = identity_of_file(path)
     live = LiveRecords(REGISTRY_PREFIX, PATRONI)
-    verdict = verify(path, Expected(manifest=terms.manifest), on_keys=live.add)
+    verdict = verify_with_progress(path, name, terms, live)
     require_sound(verdict, name, terms)
     live.finish()
     if identity and verdict.sound and verdict.size > QUICK_TO_HASH:
@@ -110,6 +111,22 @@ def verify_source_blocking(
         auth_was_enabled=tables.auth_enabled,
         v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
     )
+
+
+def verify_with_progress(path: Path, name: str, terms: Terms, live: LiveRecords) -> Verdict:
+    """Verify a snapshot, give its keys to `live`, and report how much of it has been read."""
+    try:
+        size = path.stat().st_size
+    except OSError:  # the verdict will say why
+        size = 0
+    with metering(Path(name).name) as meter:
+        count = meter.begin("verifying", size)
+
+        def take(leaf: Leaf) -> None:
+            live.add(leaf)
+            count(len(leaf.data))
+
+        return verify(path, Expected(manifest=terms.manifest), on_keys=take)
 
 
 def stored_auth(tables: Tables) -> AuthObservation:

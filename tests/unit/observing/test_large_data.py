@@ -16,6 +16,8 @@ from etcdpilot.hosts.data_directory.data_download import COPY, Unpacking
 from etcdpilot.hosts.data_directory.local_copy import copy_here
 from etcdpilot.hosts.data_directory.wal_extent import log_end
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.salvage import pipeline
+from etcdpilot.libs.salvage.history import RecordHistory
 from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.snapshot import live_records
@@ -28,6 +30,7 @@ from etcdpilot.libs.wal.frames import intact_records
 from etcdpilot.libs.wal.segment import SegmentPieces, WalSegment
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.reports import progress
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import Programs
 from etcdpilot.observing.restore_source import Terms, require_unchanged, verify_source_blocking
@@ -127,6 +130,39 @@ def test_a_salvage_reads_to_index_to_write_to_hash_and_each_side_of_its_audit(tm
     path = large_snapshot(tmp_path)
     path.write_bytes(path.read_bytes()[:-32])  # a member's database has no checksum
     assert passes_over(path, lambda: salvage(find_places(path), tmp_path / "out.db")) == 5
+
+
+@counts_reads
+def test_a_large_database_is_audited_only_if_it_is_damaged(tmp_path, monkeypatch):
+    monkeypatch.setattr(pipeline, "QUICK_TO_AUDIT", MIB)
+    path = large_snapshot(tmp_path)
+    content = path.read_bytes()[:-32]
+    path.write_bytes(content)
+    assert passes_over(path, lambda: salvage(find_places(path), tmp_path / "sound.db")) == 3
+    assert judged(tmp_path / "sound.db").revision == 301
+
+    path.write_bytes(bytes(4096) + content[4096:])
+    monkeypatch.setattr(RecordHistory, "index", lambda self: self.remove(self.newest(b"7", 400)))
+    report = salvage(find_places(path), tmp_path / "damaged.db")
+    assert "revision 9 that is in the database" in report.discrepancies[0]
+
+
+def test_each_pass_over_a_large_database_reports_its_bytes(tmp_path, monkeypatch):
+    path, out, told = large_snapshot(tmp_path), tmp_path / "out.db", []
+    token = progress.listener.set(told.append)
+    try:
+        judged(path)
+        assert not told
+        monkeypatch.setattr(progress, "REPORT_EVERY", MIB)
+        with progress.metering("the data") as meter:
+            salvage(find_places(path), out, passes=meter.begin)
+        judged(out)
+    finally:
+        progress.listener.reset(token)
+    last = {each.what: each for each in told if each}
+    verbs = ["reading the data", "writing the data", "checking the data", "verifying a.db"]
+    assert list(last) == verbs and told.count(None) == 4 and told[-1] is None
+    assert all(0.8 * each.total < each.done <= each.total for each in last.values())
 
 
 def test_the_newest_writes_take_one_or_two_reads_for_each_large_value(tmp_path):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 import time
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -32,7 +33,8 @@ class ProgressDisplay:
     def __init__(self) -> None:
         self.terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
         self.parts: dict[str, dict[str, DownloadProgress]] = {}
-        self.begun: dict[str, float] = {}
+        self.begun: dict[str, tuple[float, int]] = {}  # when it was first seen, and its bytes then
+        self.lock = threading.RLock()  # transfers report from their own threads
         self.printed: dict[str, float] = {}
         self.bars: Bars | None = None
         self.tasks: dict[str, TaskID] = {}
@@ -40,26 +42,43 @@ class ProgressDisplay:
 
     def __call__(self, progress: DownloadProgress | None) -> None:
         """Show how far a transfer is. None means that all transfers have ended."""
-        if progress is None:
-            self.close()
-            return
+        with self.lock:
+            if progress is None:
+                self.close()
+            else:
+                self.show(progress)
+
+    def show(self, progress: DownloadProgress) -> None:
+        """Note the progress, and draw or print it if that is due."""
         what, now = self.latest = progress.what, time.monotonic()
         self.parts.setdefault(what, {})[progress.part] = progress
-        begun = self.begun.setdefault(what, now)
+        begun, _ = self.begun.setdefault(what, (now, progress.done))
         if self.terminal:
             if now - begun > BAR_AFTER_SECONDS:
                 self.draw(what)
         elif now - self.printed.setdefault(what, begun) > LINE_EVERY_SECONDS and not wants_json():
             self.printed[what] = now
-            click.echo(clean(f"… {what}: {self.amount(what)}{self.time_left(what)}"), err=True)
+            click.echo(clean(f"… {self.line(what)}"), err=True)
+
+    def line(self, what: str) -> str:
+        """Name a transfer with its bytes and the time left, as far as these are known."""
+        with self.lock:
+            if what not in self.parts:
+                return what
+            return f"{what}: {self.amount(what)}{self.time_left(what)}"
+
+    def speed(self, what: str) -> float:
+        """Return the bytes a second since the transfer was first seen."""
+        begun, before = self.begun[what]
+        return max(0, self.amounts(what)[0] - before) / max(time.monotonic() - begun, 0.001)
 
     def time_left(self, what: str) -> str:
         """Estimate the rest of a transfer by its speed, as in ", 12 s left", or return ""."""
         done, total = self.amounts(what)
-        if not 0 < done < total:
+        speed = self.speed(what)
+        if not (speed and done < total):
             return ""
-        seconds = (time.monotonic() - self.begun[what]) * (total - done) / done
-        return f", {briefly(timedelta(seconds=seconds))} left"
+        return f", {briefly(timedelta(seconds=(total - done) / speed))} left"
 
     def amounts(self, what: str) -> tuple[int, int]:
         """Return the bytes that all parts of a transfer have moved, and their total."""
@@ -72,11 +91,10 @@ class ProgressDisplay:
         If no bytes are counted, return the elapsed time.
         """
         done, total = self.amounts(what)
-        seconds = max(time.monotonic() - self.begun[what], 0.001)
         if not done:
-            return f"{seconds:.0f} s"
+            return f"{time.monotonic() - self.begun[what][0]:.0f} s"
         of_total = f" of {size(total)}" if total else ""
-        return f"{size(done)}{of_total}, {size(round(done / seconds))}/s"
+        return f"{size(done)}{of_total}, {size(round(self.speed(what)))}/s"
 
     def draw(self, what: str) -> None:
         """Update the bar of a transfer, and create it the first time."""

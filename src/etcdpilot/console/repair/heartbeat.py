@@ -75,10 +75,15 @@ class Heartbeat:
             due = time.monotonic() + SILENT_SECONDS
 
     def _present_work(self) -> str:
-        """Name the running step, or else a transfer that is under way, such as a snapshot."""
+        """Name the running step, and how far a transfer is, such as a snapshot."""
         transfer, moved_at = DISPLAY.latest
-        is_moving = transfer and time.monotonic() - moved_at < SILENT_SECONDS
-        return transfer if is_moving and self.doing == CHECKING else self.doing
+        if not transfer or time.monotonic() - moved_at >= SILENT_SECONDS:
+            return self.doing
+        if self.doing == CHECKING:
+            return DISPLAY.line(transfer)
+        return (
+            f"{self.doing}; {DISPLAY.line(transfer)}" if transfer in DISPLAY.parts else self.doing
+        )
 
 
 def is_reading_secret() -> bool:

@@ -20,6 +20,7 @@ from etcdpilot.hosts.scripts.labels import LABEL
 from etcdpilot.hosts.scripts.write import GO_TO, MAKE_USER, STAYS
 from etcdpilot.libs.durable_files import make_directory, rename_durably, sync
 from etcdpilot.model.reports.disk_room import NEW_WAL
+from etcdpilot.model.reports.progress import REPORT_EVERY, DownloadProgress, report
 
 PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
 PROGRAMS = ("etcdutl", "etcdctl")
@@ -141,7 +142,11 @@ async def prepare_here(restoration: Restoration) -> None:
     work = await asyncio.to_thread(make_room, ready.parent, restoration.size)
     try:
         flags = (f"--data-dir={work / 'new'}", *restoration.flags)
-        await run_tool(tool, "snapshot", "restore", restoration.snapshot, *flags)
+        reporting = asyncio.create_task(report_growth(work / "new", restoration.size))
+        try:
+            await run_tool(tool, "snapshot", "restore", restoration.snapshot, *flags)
+        finally:
+            reporting.cancel()
         rename_durably(work / "new" / "member", work / "member")
         (work / "new").rmdir()
         (work / "mark").write_text(restoration.mark)
@@ -150,6 +155,15 @@ async def prepare_here(restoration: Restoration) -> None:
         rename_durably(work, ready)
     finally:
         shutil.rmtree(work, ignore_errors=True)
+
+
+async def report_growth(data: Path, total: int) -> None:
+    """Report how much of the database etcd's tool has written, until this is cancelled."""
+    while total > REPORT_EVERY:
+        with suppress(OSError):  # it is not there yet
+            done = min(total, (data / "member/snap/db").stat().st_size)
+            report(DownloadProgress("unpacking the snapshot", done, total, str(data)))
+        await asyncio.sleep(0.2)
 
 
 async def working_tool(programs: Path) -> Path:

@@ -23,6 +23,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
 from etcdpilot.libs.snapshot.records import is_tombstone, revision_of
 from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.libs.snapshot.writer import ByteCounter
 from etcdpilot.libs.wal.entries import WalEntries
 
 NamedRecord = tuple[bytes, bytes]  # name, content
@@ -31,8 +32,14 @@ WRITTEN, BASE, DATABASE = "the result", "the base", "the database"
 
 class Audit:
     def __init__(
-        self, out: Path, report: Salvage, wal: WalEntries | None, stack: ExitStack
+        self,
+        out: Path,
+        report: Salvage,
+        wal: WalEntries | None,
+        stack: ExitStack,
+        count: ByteCounter,
     ) -> None:
+        self._count = count
         self._report, self._wal, self._stack = report, wal, stack
         self._written = stack.enter_context(BoltFile.open(out))
         self._keys = ExpectedKeys(self._written, out.parent, stack)
@@ -43,7 +50,7 @@ class Audit:
         """Return what is wrong, as words that follow "it". `last` is the last entry to apply."""
         report = self._report
         has_gap = any(x.first <= report.revision and not x.is_compacted for x in report.lost)
-        written = self._keys.read_result()
+        written = self._read_result()
         lacking: list[str] = []
         if not (report.guessed or has_gap):  # otherwise the report says that any key may be missing
             of_records = self._compare_records(written, database, base)
@@ -51,6 +58,11 @@ class Audit:
         for _ in written:  # the count of keys needs the rest
             pass
         return (*self._compare_report(last), *lacking)[:most]
+
+    def _read_result(self) -> Iterator[NamedRecord]:
+        for record in self._keys.read_result():
+            self._count(len(record[1]))
+            yield record
 
     def _compare_keys(self, base: Path | None) -> Iterator[str]:
         report = self._report

@@ -75,6 +75,11 @@ class RecordHistory:
         """The newest revision; 0 without a record."""
         return int(self._db.execute("SELECT max(main) FROM records").fetchone()[0] or 0)
 
+    @property
+    def size(self) -> int:
+        """The bytes of all records."""
+        return int(self._db.execute("SELECT total(size) FROM records").fetchone()[0])
+
     def between(self, first: Position, end: Position) -> Iterator[RecordRow]:
         query = f"SELECT {COLUMNS} FROM records WHERE {WITHIN} ORDER BY main, sub"
         return map(RecordRow._make, self._db.execute(query, (*first, *end)))

@@ -23,7 +23,7 @@ from etcdpilot.libs.snapshot.bbolt import (
     inline_leaf,
     meta_in,
 )
-from etcdpilot.libs.snapshot.writer import FREELIST, LEAF_ELEMENT
+from etcdpilot.libs.snapshot.writer import FREELIST, LEAF_ELEMENT, ByteCounter, uncounted
 
 LARGEST_PAGE = 256 << 20  # with its overflow; a request has 1.5 MiB by default
 
@@ -63,6 +63,7 @@ class DamagedFile:
             self.close()
             raise Unsalvageable(f"{path} is not a regular file")
         self.size = status.st_size
+        self.count: ByteCounter = uncounted  # of the pages that are read
         self.page_size = max(PAGE_SIZES, key=self._signs_of)
         self.metas = sorted(self._metas(self.page_size), key=lambda each: -each.transaction)
 
@@ -140,6 +141,7 @@ class DamagedFile:
         identity, kind, count, overflow = PAGE.unpack(head.ljust(PAGE.size, b"\0"))
         if identity != number or kind not in (BRANCH, LEAF) or overflow * size > LARGEST_PAGE:
             raise Corrupt(f"page {number} is neither branch nor leaf")
+        self.count((overflow + 1) * size)
         return self._bytes(number * size, (overflow + 1) * size), kind, count
 
     def _metas(self, size: int) -> list[Meta]:

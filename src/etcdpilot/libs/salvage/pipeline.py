@@ -34,13 +34,16 @@ from etcdpilot.libs.snapshot.cluster_identity import is_id_of
 from etcdpilot.libs.snapshot.mvcc import KEYS
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.snapshot.trailer import has_room_for_trailer, read_trailer
-from etcdpilot.libs.snapshot.writer import write_snapshot
+from etcdpilot.libs.snapshot.writer import ByteCounter, uncounted, write_snapshot
 from etcdpilot.libs.wal.entries import WalEntries, entries_in
 
 KeyListener = Callable[[bytes, bool], None]  # a key, and whether it is certain
+# Gets a verb, such as "reading", and the size of a pass. Returns what counts its bytes.
+Passes = Callable[[str, int], ByteCounter]
 # A WAL up to this size is replayed from its origin in any case, because that checks every value.
 SHORT_WAL_ENTRIES, SHORT_WAL_BYTES = 20_000, 16 << 20
 NAMED_DISCREPANCIES = 5
+QUICK_TO_AUDIT = 32 << 20  # bytes; a larger result is audited only if its data was not sound
 
 
 def salvage(
@@ -51,6 +54,7 @@ def salvage(
     uncommitted: bool = True,
     on_key: KeyListener | None = None,
     wal: WalEntries | None = None,
+    passes: Passes = lambda _verb, _size: uncounted,
 ) -> Salvage:
     """Create the snapshot `out`. The input is only read.
 
@@ -65,11 +69,13 @@ def salvage(
     try:
         for is_hurried in (True, False):
             with ExitStack() as stack:
-                work = SalvageWork(places, RecordHistory(out.parent, stack), stack)
+                work = SalvageWork(places, RecordHistory(out.parent, stack), stack, passes)
                 work.read(wal, base)
                 if work.repair(is_hurried=is_hurried):
                     report = work.finish(out, uncommitted)
-                    report = work.audited(report, out, base, uncommitted)
+                    is_plain = report.is_sound and report.is_complete and base is None
+                    if not is_plain or out.stat().st_size <= QUICK_TO_AUDIT:
+                        report = work.audited(report, out, base, uncommitted)
                     if on_key:
                         for key, is_certain in work.live_keys():
                             on_key(key, is_certain)
@@ -80,8 +86,11 @@ def salvage(
 
 
 class SalvageWork:
-    def __init__(self, places: DataPlaces, history: RecordHistory, stack: ExitStack) -> None:
+    def __init__(
+        self, places: DataPlaces, history: RecordHistory, stack: ExitStack, passes: Passes
+    ) -> None:
         self._places, self._history, self._stack = places, history, stack
+        self._passes = passes
         self._state = SalvagedState(gaps=[Gap((0, 0), END)])
         self._wal: WalEntries | None = None
         self._remains: DatabaseRemains | None = None
@@ -154,6 +163,7 @@ class SalvageWork:
             out,
             {name: sorted(table.items()) for name, table in tables.items()}
             | {KEYS: history.items()},
+            count=self._passes("writing", history.size),
         )
         with BoltFile.open(out) as written:
             members = read_tables(written).members
@@ -192,7 +202,7 @@ class SalvageWork:
         """Take back every assurance of the report if the written file fails its audit."""
         wal, database = self._wal, self._path if self._remains else None
         last = 0 if wal is None else wal.last if uncommitted else min(wal.last, wal.committed)
-        audit = Audit(out, report, wal, self._stack)
+        audit = Audit(out, report, wal, self._stack, self._passes("checking", self._history.size))
         discrepancies = audit.discrepancies(database, base, last, NAMED_DISCREPANCIES)
         if not discrepancies:
             return report
@@ -234,6 +244,7 @@ class SalvageWork:
             return
         file = DamagedFile(path)
         self._stack.callback(file.close)
+        file.count = self._passes("reading", file.size)
         with ThreadPoolExecutor(1) as thread:
             is_intact = (
                 thread.submit(checksum_fits, path) if has_room_for_trailer(file.size) else None

@@ -8,7 +8,7 @@ an empty freelist: etcd before 3.3 needs one.
 import hashlib
 import os
 import struct
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, islice
 from pathlib import Path
@@ -19,11 +19,16 @@ from etcdpilot.libs.snapshot import bbolt
 
 Item = tuple[bytes, bytes]  # key, value
 Child = tuple[bytes, int]  # the first key below a page, and its number
+ByteCounter = Callable[[int], None]  # gets the size of each piece of a pass
 
 PAGE_SIZE = 4096
 META_PAGE, FREELIST = 4, 0x10
 LEAF_ELEMENT, BRANCH_ELEMENT = struct.Struct("<4I"), struct.Struct("<IIQ")
 CHILDREN = 118  # with the names of records, one more still fits into a page
+
+
+def uncounted(_size: int) -> None:
+    return
 
 
 def unfinished_path(path: Path) -> Path:
@@ -33,7 +38,11 @@ def unfinished_path(path: Path) -> Path:
 
 
 def write_snapshot(
-    path: Path, buckets: Mapping[bytes, Iterable[Item]], *, with_checksum: bool = True
+    path: Path,
+    buckets: Mapping[bytes, Iterable[Item]],
+    *,
+    with_checksum: bool = True,
+    count: ByteCounter = uncounted,
 ) -> None:
     """Create `path`, completely or not at all. FileExistsError if it exists; ValueError if the keys
     of a bucket do not ascend."""
@@ -42,7 +51,7 @@ def write_snapshot(
     handle = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
         with os.fdopen(handle, "r+b", buffering=1 << 20) as file, ThreadPoolExecutor(1) as thread:
-            PageWriter(file).write_database(buckets)
+            PageWriter(file, count).write_database(buckets)
             file.flush()
             syncing = thread.submit(sync, partial)  # the disk works while the file is hashed
             if with_checksum:
@@ -57,8 +66,8 @@ def write_snapshot(
 
 
 class PageWriter:
-    def __init__(self, file: BinaryIO) -> None:
-        self._file, self._pages = file, 2
+    def __init__(self, file: BinaryIO, count: ByteCounter = uncounted) -> None:
+        self._file, self._pages, self._count = file, 2, count
 
     def write_database(self, buckets: Mapping[bytes, Iterable[Item]]) -> None:
         self._file.seek(2 * PAGE_SIZE)
@@ -109,6 +118,7 @@ class PageWriter:
     def _append(self, page: bytes) -> int:
         number = self._pages
         self._file.write(page)
+        self._count(len(page))
         self._pages += len(page) // PAGE_SIZE
         return number
 

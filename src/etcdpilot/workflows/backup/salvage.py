@@ -23,6 +23,7 @@ from etcdpilot.libs.snapshot.writer import unfinished_path
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.reports.progress import metering
 
 SHOWN_KEYS = 10
 
@@ -77,9 +78,14 @@ def salvage_to_file(order: SalvageOrder) -> SalvagedFile:
         order.path.stat()
         places = find_places(order.path, order.wal_dir)
         require_new(order.out, keys, order=order, places=places)
-        with not_in_use(places), KeyList(keys) as listed:
+        with not_in_use(places), KeyList(keys) as listed, metering("the data") as meter:
             result = salvage(
-                places, order.out, base=order.base, uncommitted=order.uncommitted, on_key=listed.add
+                places,
+                order.out,
+                base=order.base,
+                uncommitted=order.uncommitted,
+                on_key=listed.add,
+                passes=meter.begin,
             )
             is_kept = bool(order.keys or result.doubtful)
             if is_kept:

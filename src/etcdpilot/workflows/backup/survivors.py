@@ -45,6 +45,7 @@ from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport
@@ -561,13 +562,14 @@ class SurvivorCollector:
         assert data is not None and report is not None
         out.unlink(missing_ok=True)
         try:
-            with writing(out):
+            with writing(out), metering(f"a copy of the data of {name}") as meter:
                 result = await asyncio.to_thread(
                     salvage,
                     find_places(data),
                     out,
                     base=base.path if base else None,
                     wal=reading.wal,
+                    passes=meter.begin,
                 )
         except Unsalvageable as why:
             raise ClusterFailed("Nothing can be salvaged.", why=within(data, f"{why}.")) from None

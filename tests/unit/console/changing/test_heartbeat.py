@@ -21,3 +21,18 @@ def test_a_slow_start_counts_as_silence_and_the_line_names_the_work(monkeypatch,
     with heartbeat.Heartbeat().beating(time.monotonic() - 1000, err=False):
         assert (transfer or heartbeat.CHECKING) in lines.get(timeout=60)
     assert lines.empty()
+
+
+def test_a_step_is_named_with_the_bytes_and_the_time_left_of_its_transfer(monkeypatch):
+    now, display, beat = 100.0, ProgressDisplay(), heartbeat.Heartbeat()
+    monkeypatch.setattr("time.monotonic", lambda: now)
+    monkeypatch.setattr(heartbeat, "DISPLAY", display)
+    beat.note_work("[1/7] unpack")
+    display(DownloadProgress("unpacking", 50 << 20, 100 << 20))  # its first half was not shown
+    now += 2
+    display(DownloadProgress("unpacking", 60 << 20, 100 << 20))
+    assert beat._present_work() == (
+        "[1/7] unpack; unpacking: 60.0 MiB of 100.0 MiB, 5.0 MiB/s, 8 s left"
+    )
+    display(None)
+    assert beat._present_work() == "[1/7] unpack"
