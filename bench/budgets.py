@@ -22,6 +22,8 @@ class Budget:
 NO_SLOWER = Budget(1, "no slower than the alternative")
 SAME_WORK = Budget(1.1, "the same work, plus noise")
 WITH_CHECKS = Budget(1.5, "the script, plus half for checks")
+GIGABYTES_FROM = 1700  # megabytes of values
+OVER_SCRIPT = Budget(2, "for gigabytes: as much again for verifying the data")
 LINEAR = Budget(12, "linear growth, plus noise")
 MEMORY = Budget(200, "a tenth of a 2 GB host", "memory")  # MB
 MB_PER_MIB = 1.048576

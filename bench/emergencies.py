@@ -66,9 +66,19 @@ class OutageRound:
     script: Timeline
 
 
-def outage(cluster: OutageCluster, fault: str, *, by_hand: bool = False) -> Timeline:
-    """Cause a fault, cure it, and check that the keys are still there."""
-    script = ["sh", "-ec", cluster.cause(fault)]
+def outage(
+    cluster: OutageCluster, fault: str, *, by_hand: bool = False, raises: bool = False
+) -> Timeline:
+    """Cause a fault, cure it, and check that the keys are still there.
+
+    With `raises`, a script that restores also raises the revision, as etcdpilot does.
+    """
+    cure = cluster.cause(fault)
+    if raises:
+        cure = cure.replace(
+            "snapshot restore", "snapshot restore --bump-revision 1000000000 --mark-compacted"
+        )
+    script = ["sh", "-ec", cure]
     repair = cluster.command("repair", "--yes", *CONSENT.get(fault, ()))
     noticed_at = time.monotonic() + SECONDS_TO_NOTICE
     os.sync()  # or the first fsync of the cure would wait for the files of the set-up

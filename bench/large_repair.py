@@ -1,5 +1,7 @@
-"""Measures `repair` of a large database until all members are healthy: beside an expert's script,
-and beside a tenth of the data. Memory is that of etcdpilot's own process.
+"""Measures `repair` of a large database: beside an expert's script, and beside a tenth of the data.
+
+A lost member counts until all are healthy, and a lost majority until the first write. For that, a
+second script also raises the revision. Memory is that of etcdpilot's own process.
 
     python -m bench.large_repair [--rounds 3] [--mebibytes 2048] [--faults FAULT ...] [--timelines]
 
@@ -14,13 +16,13 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.budgets import LINEAR, MEMORY, Budget
+from bench.budgets import LINEAR, MEMORY, OVER_SCRIPT
 from bench.emergencies import SCRIPT, SILENCE, outage
 from bench.harness import Report, command_line, positive
-from bench.outage_clusters import FAULTS, OutageCluster, local_members
+from bench.outage_clusters import FAULTS, LOST_MAJORITY, OutageCluster, local_members
+from bench.outage_timeline import Timeline
 from etcdpilot.etcd.sync_client import SyncClient
 
-OVER_SCRIPT = Budget(2, "as much again for verifying the data")
 LOSSES = ("lost-member", "lost-majority")
 
 
@@ -35,18 +37,27 @@ def filled_cluster(mebibytes: int) -> Iterator[OutageCluster]:
 
 
 def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: bool) -> None:
-    small, large, script = [], [], []
+    small, large, script, raising = [], [], [], []
+    is_rebuild = fault == LOST_MAJORITY
     for _ in range(rounds):
         with filled_cluster(mebibytes // 10) as cluster:
             small.append(outage(cluster, fault))
         with filled_cluster(mebibytes) as cluster:
             large.append(outage(cluster, fault))
             script.append(outage(cluster, fault, by_hand=True))
+            if is_rebuild:
+                raising.append(outage(cluster, fault, by_hand=True, raises=True))
         if draws:
             print(f"repair:\n{large[-1].drawn()}\nscript:\n{script[-1].drawn()}")
-    work, times = f"repair, {fault}, {mebibytes} MiB", [x.healthy for x in large]
-    report.ratio(work, times, [x.healthy for x in script], SCRIPT, OVER_SCRIPT)
-    report.ratio(work, times, [x.healthy for x in small], "a tenth of the data", LINEAR)
+
+    def seconds(runs: list[Timeline]) -> list[float]:
+        return [each.first_write if is_rebuild else each.healthy for each in runs]
+
+    work, times = f"repair, {fault}, {mebibytes} MiB", seconds(large)
+    report.ratio(work, times, seconds(script), SCRIPT, OVER_SCRIPT)
+    if is_rebuild:
+        report.ratio(work, times, seconds(raising), "a script that raises the revision")
+    report.ratio(work, times, seconds(small), "a tenth of the data", LINEAR)
     report.limit(f"{work}, memory", max(x.megabytes for x in small + large), MEMORY, "MB")
     report.limit(f"{work}, silence", max(x.longest_silence for x in large), SILENCE, "s")
 

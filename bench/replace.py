@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.budgets import WITH_CHECKS
+from bench.budgets import GIGABYTES_FROM, OVER_SCRIPT, WITH_CHECKS
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import follow_successful
@@ -49,14 +49,14 @@ def main() -> int:
         times["ours"],
         times["script"],
         "a script",
-        WITH_CHECKS,
+        OVER_SCRIPT if options.megabytes >= GIGABYTES_FROM else WITH_CHECKS,
     )
     return report.exit_code
 
 
 def once(replace: Callable[[LocalCluster, list[str]], None], megabytes: int) -> float:
-    etcd = release()
-    with LocalCluster(timers="default", etcd=str(etcd.directory / "etcd")) as cluster:
+    etcd, options = str(release().directory / "etcd"), {"quota-backend-bytes": str(8 << 30)}
+    with LocalCluster(timers="default", etcd=etcd, options=options) as cluster:
         settled_at = time.monotonic() + 5  # until then, etcd rejects changes: `unhealthy cluster`
         asyncio.run(filled(cluster, megabytes))
         time.sleep(max(0, settled_at - time.monotonic()))

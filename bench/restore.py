@@ -5,13 +5,16 @@
 By hand: kill all members, run `snapshot restore` for all three at the same time, start them, and
 wait until they are healthy. After the loss of the quorum, the guide has the same steps, with the
 database of the survivor as the snapshot. etcdpilot also checks the snapshot, keeps the old data,
-gives the cluster a new identity, and verifies the result.
+gives the cluster a new identity, raises the revision, and verifies the result. A second script
+also raises the revision. During `restore`, each member has a writer; the script takes no write from
+its start to its end. The budgets for gigabytes apply from `--megabytes 1700`, which gives 2 GiB.
 
 `--hosts` also measures `recover quorum` over SSH. It needs root on Linux, for the test hosts.
 """
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 import signal
@@ -21,7 +24,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench.budgets import SAME_WORK, WITH_CHECKS, Budget
+from bench.budgets import GIGABYTES_FROM, OVER_SCRIPT, SAME_WORK, WITH_CHECKS, Budget
 from bench.harness import (
     Report,
     command_line,
@@ -33,6 +36,7 @@ from bench.harness import (
     until_it_succeeds,
     wait_for,
 )
+from bench.large import writing
 from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import follow_successful
 from etcdpilot.hosts.processes import is_running, processes_of
@@ -43,6 +47,8 @@ from lab.hosts.installations.own_cluster import ETCD, Site
 from lab.support.local.snapshot_lab import fill_in_bulk
 
 RECOVER_OVER_SSH = Budget(6, "also proves the loss, and compares and keeps all copies")
+PAUSE = Budget(0.5, "the old cluster serves while the snapshot is unpacked")
+RAISING = ("--bump-revision", "1000000000", "--mark-compacted")
 WORK = {"restore": ("restore", WITH_CHECKS), "recover": ("recover quorum", SAME_WORK)}
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}
 
@@ -67,15 +73,37 @@ def locally(report: Report, megabytes: int, rounds: int, only: list[str], *, dra
         snapshot = folder / "snapshot.db"
         run(etcdpilot_command(cluster, "backup", "save", snapshot))
         report.figure("snapshot", f"{snapshot.stat().st_size / 2**20:.0f} MiB")
+        pauses: list[float] = []
         ways = {
             "script": lambda: by_script(cluster, snapshot),
-            "restore": lambda: with_etcdpilot(cluster, "restore", snapshot, draws=draws),
+            "raising": lambda: by_script(cluster, snapshot, *RAISING),
+            "restore": lambda: restore_beside_writers(cluster, snapshot, pauses, draws=draws),
             "recover": lambda: lose_quorum_and_recover(cluster, draws=draws),
         }
-        times = in_turns(rounds, {name: ways[name] for name in ("script", *only)})
+        times = in_turns(rounds, {name: ways[name] for name in ("script", "raising", *only)})
+    is_large = megabytes >= GIGABYTES_FROM
     for name in only:
         work, budget = WORK[name]
+        budget = OVER_SCRIPT if is_large and name == "restore" else budget
         report.ratio(work, times[name], times["script"], "a script", budget)
+        report.ratio(
+            f"{work}, raised", times[name], times["raising"], "a script that raises it too"
+        )
+    if pauses:
+        report.ratio(
+            "pause in restore", pauses, times["script"], "a script", PAUSE if is_large else None
+        )
+
+
+def restore_beside_writers(
+    cluster: LocalCluster, snapshot: Path, pauses: list[float], *, draws: bool
+) -> float:
+    """Return the seconds of `restore`, and add the longest pause of any member to `pauses`."""
+    of_members: list[float] = []
+    with writing(cluster, cluster.endpoints, of_members):
+        took = with_etcdpilot(cluster, "restore", snapshot, draws=draws)
+    pauses.append(max(of_members))
+    return took
 
 
 def fill(cluster: LocalCluster, megabytes: int) -> None:
@@ -87,6 +115,7 @@ def fill(cluster: LocalCluster, megabytes: int) -> None:
 
 
 def with_etcdpilot(cluster: LocalCluster, *words: str | Path, draws: bool) -> float:
+    os.sync()  # or its first fsync would wait for the files of the run before
     took = follow_successful(etcdpilot_command(cluster, *words, "--yes"), draws=draws)
     for path in cluster.directory.glob("members/*/data.aside-*"):
         shutil.rmtree(path)
@@ -100,7 +129,7 @@ def lose_quorum_and_recover(cluster: LocalCluster, *, draws: bool) -> float:
     return with_etcdpilot(cluster, "recover", "quorum", draws=draws)
 
 
-def by_script(cluster: LocalCluster, snapshot: Path) -> float:
+def by_script(cluster: LocalCluster, snapshot: Path, *flags: str) -> float:
     """Restores into other data directories, so that those of etcdpilot stay unchanged."""
     hosts = {member.name: cluster._host(member.name) for member in cluster.members}
     running = {name: processes_of(str(host.script), host.data)[0] for name, host in hosts.items()}
@@ -111,13 +140,18 @@ def by_script(cluster: LocalCluster, snapshot: Path) -> float:
             host.kill(signal.SIGKILL)  # after SIGTERM, a leader may wait 7 s for a successor
         wait_for(lambda: not any(is_running(each.pid) for each in running.values()), "etcd", 0.01)
         with ThreadPoolExecutor(3) as threads:
-            list(threads.map(lambda name: restore_one(cluster, snapshot, folder / name), running))
+            list(
+                threads.map(
+                    lambda name: restore_one(cluster, snapshot, folder / name, flags), running
+                )
+            )
         started.extend(start(process, folder / name) for name, process in running.items())
         healthy = [cluster.etcdctl, "--command-timeout=300ms", "endpoint", "health"]
         until_it_succeeds(healthy, env=cluster.environment)
 
     with scratch() as folder:
         try:
+            os.sync()
             took = timed(lambda: restore(folder))
         finally:
             for process in started:
@@ -127,14 +161,14 @@ def by_script(cluster: LocalCluster, snapshot: Path) -> float:
     return took
 
 
-def restore_one(cluster: LocalCluster, snapshot: Path, data: Path) -> None:
+def restore_one(cluster: LocalCluster, snapshot: Path, data: Path, flags: tuple[str, ...]) -> None:
     """`data` is named after the member."""
     etcdutl = Path(cluster.etcdctl).with_name("etcdutl")
     urls = {member.name: member.peer_url for member in cluster.members}
     words = [etcdutl if etcdutl.exists() else cluster.etcdctl, "snapshot", "restore", snapshot]
     words += ["--name", data.name, "--data-dir", data, "--initial-cluster-token", "by-hand"]
     words += ["--initial-cluster", ",".join(f"{name}={url}" for name, url in urls.items())]
-    run([*words, "--initial-advertise-peer-urls", urls[data.name]])
+    run([*words, *flags, "--initial-advertise-peer-urls", urls[data.name]])
 
 
 def start(like: Process, data: Path) -> subprocess.Popen[bytes]:
