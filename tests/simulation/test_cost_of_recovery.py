@@ -47,6 +47,17 @@ def test_members_with_a_quorum_are_not_killed(begin):
     user = begin()
     with recorded_calls("stop", "stop_at_once") as calls:
         assert user.type("restore latest").code == 0, user.transcript[-1]
+    assert [method for method, _ in calls[:3]] == ["stop", "stop", "stop_at_once"]
+    assert {host for _, host in calls[:3]} == set(HOSTS[:3])
+
+
+def test_a_leader_that_delays_its_commits_is_not_killed(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["etcd"].setdefault("options", {})["backend-batch-interval"] = "1h"
+    assert user.type("apply").code == 0, user.transcript[-1]
+    with recorded_calls("stop", "stop_at_once") as calls:
+        assert user.type("restore latest").code == 0, user.transcript[-1]
     assert {method for method, _ in calls} == {"stop"}
 
 

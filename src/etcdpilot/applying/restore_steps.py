@@ -231,10 +231,10 @@ def replace_identity(restore: Restore, old: Hosts, context: StepContext) -> None
 async def stop_old_members(
     names: tuple[str, ...], observed: EtcdObservation, restore: Restore, context: StepContext
 ) -> None:
-    """Stop these members gracefully, the leader last, or all at once if there is no quorum.
+    """Stop these members, the leader last, or kill all at once if there is no quorum.
 
-    No quorum means that a recovery has proven it, or that each member says it has no leader. Even
-    then the stop is graceful if a member answers, or may delay its commits.
+    No quorum means that a recovery has proven it, or that each member says it has no leader. None
+    is killed first if a member answers, and none at all if one may delay its commits.
     """
     statuses = map(observed.status, names)
     is_leaderless = all(
@@ -243,11 +243,11 @@ async def stop_old_members(
     logs = restore.source.old_logs
     is_proven = logs is not None and logs.ends_with_quorum_of(context.recorded.cluster_id)
     options = (dict(context.wanted.machine(name).options) for name in names)
-    needs_clean_stop = bool(observed.answers) or any(map(may_delay_commits, options))
-    if (is_leaderless or is_proven) and not needs_clean_stop:
+    delays_commits = any(map(may_delay_commits, options))
+    if (is_leaderless or is_proven) and not (observed.answers or delays_commits):
         await gather_all(*(context.driver(name).stop_at_once() for name in names))
     else:
-        await stop_leader_last(names, context)
+        await stop_leader_last(names, context, may_kill=not delays_commits)
 
 
 async def require_rescued(names: Iterable[str], restore: Restore, context: StepContext) -> None:

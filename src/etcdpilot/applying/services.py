@@ -15,6 +15,7 @@ from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, StalePlanError
+from etcdpilot.model.etcd.commits import COMMIT_SECONDS
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
@@ -217,11 +218,23 @@ def expect_end(names: tuple[str, ...], context: StepContext) -> None:
             context.record_member(name, replace(member, process=""))
 
 
-async def stop_leader_last(names: tuple[str, ...], context: StepContext) -> None:
-    """The leader would wait five seconds for a successor that is stopped, too."""
+async def stop_leader_last(
+    names: tuple[str, ...], context: StepContext, *, may_kill: bool = False
+) -> None:
+    """Stop the followers, then the leader, which would otherwise wait 5 s for a successor.
+
+    Without its followers, it would wait as long for the writes that it can no longer commit. With
+    `may_kill`, it is killed instead, once it has had the time to save what it has committed.
+    """
     leading = frozenset(leaders(await ask(context.connection)))
-    await gather_all(*(context.driver(name).stop() for name in names if name not in leading))
-    await gather_all(*(context.driver(name).stop() for name in names if name in leading))
+    followers = [context.driver(name) for name in names if name not in leading]
+    last = [context.driver(name) for name in names if name in leading]
+    await gather_all(*(driver.stop() for driver in followers))
+    if may_kill and followers and len(last) == 1:
+        await context.clock.sleep(2 * COMMIT_SECONDS)
+        await last[0].stop_at_once()
+    else:
+        await gather_all(*(driver.stop() for driver in last))
 
 
 async def stop_and_disable(step: StopAndDisable, context: StepContext) -> None:

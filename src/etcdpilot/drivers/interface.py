@@ -112,7 +112,7 @@ class Driver(ABC):
         """Waits until its process has ended. `stay_down`: it does not start at the next boot."""
 
     async def stop_at_once(self) -> None:
-        """Stop a member without a leader, with SIGKILL where the platform can.
+        """Stop a member without a quorum, with SIGKILL where the platform can.
 
         It commits nothing, and all that it has acknowledged is in its WAL. A graceful shutdown
         waits for its clients and peers: a second at least, and minutes if their hosts are off.

@@ -57,14 +57,17 @@ class ProgressDisplay:
             if now - begun > BAR_AFTER_SECONDS:
                 self.draw(what)
         elif now - self.printed.setdefault(what, begun) > LINE_EVERY_SECONDS and not wants_json():
-            self.printed[what] = now
             click.echo(clean(f"… {self.line(what)}"), err=True)
 
     def line(self, what: str) -> str:
-        """Name a transfer with its bytes and the time left, as far as these are known."""
+        """Name a transfer with its bytes and the time left, as far as these are known.
+
+        The caller prints this, so the transfer's next line is put off.
+        """
         with self.lock:
             if what not in self.parts:
                 return what
+            self.printed[what] = time.monotonic()
             return f"{what}: {self.amount(what)}{self.time_left(what)}"
 
     def speed(self, what: str) -> float:

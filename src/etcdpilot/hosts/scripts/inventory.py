@@ -60,7 +60,7 @@ kill_leaderless() {{
     actions=$(systemctl show -p OnFailure -p FailureAction -p ExecStop -p ExecStopPost -- "$1" |
         cut -d = -f 2 | tr -d '\n')
     if [ "$actions" = none ] && is_etcd "$main"; then
-        printf '%s\n' 'MESSAGE=etcd has no leader, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{1%.service}}.service" | logger --journald
+        printf '%s\n' 'MESSAGE=etcd has no quorum, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{1%.service}}.service" | logger --journald
         kill -s KILL "$main" || :
     fi 2>/dev/null
 }}

@@ -2,6 +2,8 @@
 
 from collections.abc import Mapping
 
+COMMIT_SECONDS = 0.1  # etcd saves its database so often, by default
+
 
 def may_delay_commits(options: Mapping[str, str]) -> bool:
     """Tell whether it has its own interval for saving its database, in place of 100 ms.
