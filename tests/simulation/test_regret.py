@@ -84,7 +84,7 @@ def test_a_rebuild_asks_before_it_passes_over_newer_renamed_data(site, clients):
 
 
 def copy_that_is_behind(event):
-    return next(each for each in event.copies if each.member == "etcd-0")
+    return next(each for each in event.copies if each.kept.member == "etcd-0")
 
 
 def rename_without_contents(places, old, new, real=disk.rename):

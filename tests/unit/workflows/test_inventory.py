@@ -4,11 +4,19 @@ import asyncio
 from contextlib import nullcontext
 
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.workflows.context.inventory import Inventory
 from tests.unit.kept_copies import kept_copy
-from tests.unit.observing.test_kept_copies import write_database
+
+
+def write_database(path, keys):
+    pairs = (KeyValue(b"/%d" % n, b"v", n, n, 1, 0) for n in range(2, 2 + keys))
+    records = [(record_name(each.mod_revision, 0), record_value(each)) for each in pairs]
+    write_snapshot(path, {b"key": records, b"meta": []})
 
 
 def test_members_of_one_name_on_two_hosts_both_have_their_copy_listed():

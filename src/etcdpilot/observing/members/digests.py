@@ -177,7 +177,7 @@ async def hashes_of_snapshots(members: Mapping[str, AnsweringMember]) -> Digests
         for name, first in first_pages.items():
             file, value, what = members[name].snapshot, 0, f"reading the keys of {name}"
             snapshot = (
-                snapshot_keys.SnapshotFile(file)
+                snapshot_keys.SavedStream(file)
                 if file
                 else members[name].client.maintenance.snapshot()
             )

@@ -56,7 +56,7 @@ def prefers_snapshot(status: MemberStatus, prefix: bytes, first: RangeResult) ->
     return first.count * SURPLUS * fmean(len(kv.key) + len(kv.value) for kv in first.kvs) >= size
 
 
-class SnapshotFile:
+class SavedStream:
     """Gives a snapshot that was saved in pieces, like the stream from its member."""
 
     def __init__(self, path: Path) -> None:
@@ -86,7 +86,7 @@ def table_of_records() -> Iterator[sqlite3.Connection]:
 
 
 async def measured_keys(
-    snapshot: SnapshotStream | SnapshotFile,
+    snapshot: SnapshotStream | SavedStream,
     prefix: bytes,
     revision: int,
     first: RangeResult,
@@ -118,7 +118,7 @@ async def measured_keys(
 
 
 async def receive(
-    snapshot: SnapshotStream | SnapshotFile,
+    snapshot: SnapshotStream | SavedStream,
     records: sqlite3.Connection,
     measure: Measure,
     keys: int,

@@ -15,6 +15,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.upgrade_first import workable
+from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
@@ -215,6 +216,16 @@ def preceded_by(plan: Plan, steps: Sequence[Step]) -> Plan:
         Trait.HARMLESS in step.traits and step.during(plan.start) == plan.start for step in steps
     )
     return replace(plan, steps=(*planned_steps(steps, plan.start), *plan.steps))
+
+
+def with_late_comparison(plan: Plan, voters: tuple[str, ...]) -> Plan:
+    """Let each promotion of the plan wait until these voters have shown the same keys."""
+    steps = []
+    for planned in plan.steps:
+        if isinstance(planned.step, PromoteLearner):
+            planned = replace(planned, step=replace(planned.step, if_equal=voters))
+        steps.append(planned)
+    return replace(plan, steps=tuple(steps))
 
 
 def cut_after(plan: Plan, count: int) -> Plan:

@@ -37,12 +37,11 @@ from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
-from etcdpilot.planning.checks.general_checks import preceded_by
+from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
 from etcdpilot.workflows.change.late_comparison import (
     gives_up_no_write,
     voters_to_compare_late,
-    with_late_comparison,
 )
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread

@@ -6,7 +6,6 @@ has to wait. `applying/late_comparison.py` then compares.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from etcdpilot.model.etcd.comparison import Effort, is_quick_to_hash
 from etcdpilot.model.plans.plans import Plan
@@ -49,13 +48,3 @@ def gives_up_no_write(affected: AffectedMembers, copies: Sequence[DataCopy]) -> 
         if not own or not all(copy.has_no_write for copy in own):
             return False
     return True
-
-
-def with_late_comparison(plan: Plan, voters: tuple[str, ...]) -> Plan:
-    """Let each promotion of the plan wait until these voters have shown the same keys."""
-    steps = []
-    for planned in plan.steps:
-        if isinstance(planned.step, PromoteLearner):
-            planned = replace(planned, step=replace(planned.step, if_equal=voters))
-        steps.append(planned)
-    return replace(plan, steps=tuple(steps))
