@@ -76,6 +76,7 @@ async def require_equal_voters(step: PromoteLearner, context: StepContext) -> No
         if entry is not None and entry.is_learner:
             context.tell(f"! {step.member} is removed again: the others have different keys.")
             await remove(RemoveMember(step.member, as_hex(entry.id), ""), context)
+            await context.driver(step.member).stop()  # or it would seem to block its own port
         raise StalePlanError(
             f"{step.member} was not promoted, because the members have different keys.",
             why=f"{difference.culprits}; {difference.text}.",

@@ -108,8 +108,11 @@ def test_a_learner_never_votes_for_a_leader_with_other_keys_even_after_an_interr
     (differ,) = (each for each in findings if each["rule"] == "DATA-002")
     assert differ["where"] == "cluster"  # the learner gives its leader no majority
 
+    for command in (("apply",), ("member", "promote")):
+        assert LATE in " ".join(folder.run(*command, "--dry-run").out.split())
+
     code, said = repair(cluster)
-    assert code != 0 and "different keys" in said, said
+    assert code != 0 and "different keys" in said and "Another program" not in said, said
     assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
 
     code, said = repair(cluster, "--member", "etcd-0", "--accept-data-loss")

@@ -70,6 +70,14 @@ class ProgressDisplay:
             self.printed[what] = time.monotonic()
             return f"{what}: {self.amount(what)}{self.time_left(what)}"
 
+    def is_open(self, what: str) -> bool:
+        """Tell whether a transfer is shown, and has bytes left."""
+        with self.lock:
+            if what not in self.parts:
+                return False
+            done, total = self.amounts(what)
+            return not total or done < total
+
     def speed(self, what: str) -> float:
         """Return the bytes a second since the transfer was first seen."""
         begun, before = self.begun[what]
@@ -97,7 +105,8 @@ class ProgressDisplay:
         if not done:
             return f"{time.monotonic() - self.begun[what][0]:.0f} s"
         of_total = f" of {size(total)}" if total else ""
-        return f"{size(done)}{of_total}, {size(round(self.speed(what)))}/s"
+        speed = round(self.speed(what))
+        return f"{size(done)}{of_total}" + (f", {size(speed)}/s" if speed else "")
 
     def draw(self, what: str) -> None:
         """Update the bar of a transfer, and create it the first time."""

@@ -82,7 +82,7 @@ class Heartbeat:
         if self.doing == CHECKING:
             return DISPLAY.line(transfer)
         return (
-            f"{self.doing}; {DISPLAY.line(transfer)}" if transfer in DISPLAY.parts else self.doing
+            f"{self.doing}; {DISPLAY.line(transfer)}" if DISPLAY.is_open(transfer) else self.doing
         )
 
 

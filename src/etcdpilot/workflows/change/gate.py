@@ -77,8 +77,10 @@ async def through_gate(
     if plan.refusals:
         return plan
     late = await voters_to_compare_late(plan, affected, context, effort)
-    if not affected.is_any:  # such as the promotion that an interruption has left
-        return with_late_comparison(plan, late) if late else plan
+    if late and not affected.filled:  # a promotion that an interruption may have left
+        plan, late = with_late_comparison(plan, late), ()
+    if not affected.is_any:
+        return plan
     if late and (evidence := await evidence_if_nothing_is_given_up(plan, affected, context)):
         plan = with_late_comparison(plan, late)
     else:

@@ -23,15 +23,15 @@ async def voters_to_compare_late(
     """Name the working voters if their databases are large, and all who join begin as learners.
 
     Return none otherwise, where somebody else runs the members, and if the `effort` allows no
-    comparison of large databases.
+    comparison of large databases. A learner that is already there gets one with any effort: an
+    interrupted repair may have added it without.
     """
     abilities = context.wanted.abilities
     if not (context.wanted.has_hosts and abilities.has_shell) or abilities.follows_manager:
         return ()
     promoted = {each.step.member for each in plan.steps if isinstance(each.step, PromoteLearner)}
-    if effort is not Effort.COMPLETE or not promoted:
-        return ()
-    if affected.starting or not affected.filled <= promoted:
+    may_wait = effort is Effort.COMPLETE and not affected.starting and affected.filled <= promoted
+    if not promoted or (affected.filled and not may_wait):
         return ()
     working = (
         name for name in plan.start.voters if plan.start.state_of(name) is MemberState.VOTING
