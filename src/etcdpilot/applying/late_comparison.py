@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.members import entry_of, promote, remove
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.errors import PLAN_AGAIN, StalePlanError
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import VotersDiffer
 from etcdpilot.model.etcd.comparison import Effort, differences
 from etcdpilot.model.knowledge import Unknown, known_values
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember, voters_to_compare
@@ -65,10 +66,11 @@ async def promote_if_equal(step: PromoteLearner, context: StepContext) -> None:
 
 
 async def require_equal_voters(step: PromoteLearner, context: StepContext) -> None:
-    """Remove the learner and raise StalePlanError, if the voters have different keys.
+    """Remove the learner and raise VotersDiffer, if the voters have different keys.
 
     It has copied the leader, which may be the wrong one. Its copy stays on its disk. So the next
-    plan would give up data, and compares the voters before it does anything.
+    plan of a repair would give up data, and compares the voters before it does anything. Other
+    commands end here.
     """
     digests = context.digests or await read_digests(step.if_equal, context)
     for difference in differences(known_values(digests.items())):
@@ -77,10 +79,10 @@ async def require_equal_voters(step: PromoteLearner, context: StepContext) -> No
             context.tell(f"! {step.member} is removed again: the others have different keys.")
             await remove(RemoveMember(step.member, as_hex(entry.id), ""), context)
             await context.driver(step.member).stop()  # or it would seem to block its own port
-        raise StalePlanError(
+        raise VotersDiffer(
             f"{step.member} was not promoted, because the members have different keys.",
             why=f"{difference.culprits}; {difference.text}.",
-            remedy=PLAN_AGAIN,
+            remedy=Remedy("To choose whose data to keep:", Command("repair")),
         )
     for name, digest in digests.items():
         if isinstance(digest, Unknown):

@@ -171,6 +171,10 @@ class StalePlanError(EtcdpilotError):
     exit_code = 4
 
 
+class VotersDiffer(StalePlanError):
+    """A step has found different keys on the voters. Only a repair may plan again after that."""
+
+
 PLAN_AGAIN = "Run the same command again. It makes a new plan from the current state."
 
 

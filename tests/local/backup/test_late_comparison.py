@@ -108,11 +108,16 @@ def test_a_learner_never_votes_for_a_leader_with_other_keys_even_after_an_interr
     (differ,) = (each for each in findings if each["rule"] == "DATA-002")
     assert differ["where"] == "cluster"  # the learner gives its leader no majority
 
-    for command in (("apply",), ("member", "promote")):
-        assert LATE in " ".join(folder.run(*command, "--dry-run").out.split())
+    assert LATE in " ".join(folder.run("apply", "--dry-run").out.split())
+    promotion = folder.run("member", "promote", "--yes", code=None)
+    assert promotion.code != 0 and "etcdpilot repair" in promotion.err, promotion
+    assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
+
+    shutil.rmtree(data_of(cluster, "etcd-2"))  # so the next repair compares late again
 
     code, said = repair(cluster)
     assert code != 0 and "different keys" in said and "Another program" not in said, said
+    assert "etcd-2 is removed again" in said, said
     assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
 
     code, said = repair(cluster, "--member", "etcd-0", "--accept-data-loss")

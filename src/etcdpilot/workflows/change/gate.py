@@ -41,7 +41,9 @@ from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comp
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
 from etcdpilot.workflows.change.late_comparison import (
     gives_up_no_write,
-    voters_to_compare_late,
+    large_voters,
+    may_compare_late,
+    promotes_earlier_learner,
 )
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread
@@ -76,12 +78,17 @@ async def through_gate(
         plan = await with_clearance_checked(plan, affected, context)
     if plan.refusals:
         return plan
-    late = await voters_to_compare_late(plan, affected, context, effort)
-    if late and not affected.filled:  # a promotion that an interruption may have left
-        plan, late = with_late_comparison(plan, late), ()
+    is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected, effort)
+    late = await large_voters(plan, context) if is_owed or may_wait else ()
+    if late and is_owed:
+        plan = with_late_comparison(plan, late)
     if not affected.is_any:
         return plan
-    if late and (evidence := await evidence_if_nothing_is_given_up(plan, affected, context)):
+    if (
+        late
+        and may_wait
+        and (evidence := await evidence_if_nothing_is_given_up(plan, affected, context))
+    ):
         plan = with_late_comparison(plan, late)
     else:
         effort = effort if affected.filled else Effort.NONE

@@ -11,27 +11,36 @@ from etcdpilot.model.etcd.comparison import Effort, is_quick_to_hash
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.steps.member_steps import PromoteLearner
+from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.planning.checks.copies import AffectedMembers, is_among
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
-async def voters_to_compare_late(
-    plan: Plan, affected: AffectedMembers, context: ClusterContext, effort: Effort
-) -> tuple[str, ...]:
-    """Name the working voters if their databases are large, and all who join begin as learners.
+def promoted_by(plan: Plan) -> set[str]:
+    """Name the learners that the plan promotes."""
+    return {each.step.member for each in plan.steps if isinstance(each.step, PromoteLearner)}
 
-    Return none otherwise, where somebody else runs the members, and if the `effort` allows no
-    comparison of large databases. A learner that is already there gets one with any effort: an
-    interrupted repair may have added it without.
+
+def may_compare_late(plan: Plan, affected: AffectedMembers, effort: Effort) -> bool:
+    """Tell whether a complete comparison is wanted, and all who join begin as learners."""
+    only_learners_join = affected.filled <= promoted_by(plan) and not affected.starting
+    return effort is Effort.COMPLETE and bool(affected.filled) and only_learners_join
+
+
+def promotes_earlier_learner(plan: Plan) -> bool:
+    """Tell whether the plan promotes a learner that it does not add itself.
+
+    An interrupted repair may have added that one without a comparison, so any command must compare.
     """
+    added = {each.step.member for each in plan.steps if isinstance(each.step, AddLearner)}
+    return bool(promoted_by(plan) - added)
+
+
+async def large_voters(plan: Plan, context: ClusterContext) -> tuple[str, ...]:
+    """Name the working voters if their databases are large, and etcdpilot runs them on hosts."""
     abilities = context.wanted.abilities
     if not (context.wanted.has_hosts and abilities.has_shell) or abilities.follows_manager:
-        return ()
-    promoted = {each.step.member for each in plan.steps if isinstance(each.step, PromoteLearner)}
-    may_wait = effort is Effort.COMPLETE and not affected.starting and affected.filled <= promoted
-    if not promoted or (affected.filled and not may_wait):
         return ()
     working = (
         name for name in plan.start.voters if plan.start.state_of(name) is MemberState.VOTING

@@ -10,7 +10,7 @@ from datetime import timedelta
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
-from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.errors import StalePlanError, VotersDiffer
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
@@ -76,8 +76,9 @@ async def follow_plans(
             await follow_plan(stage, plan, generations)
             if not plan.continues or is_saved_plan:
                 break
-        except StalePlanError:
-            if attempt == attempts or is_saved_plan:
+        except StalePlanError as error:
+            needs_repair = isinstance(error, VotersDiffer) and not change.repair_id
+            if attempt == attempts or is_saved_plan or needs_repair:
                 raise
     else:
         raise StalePlanError(
