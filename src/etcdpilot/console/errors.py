@@ -18,7 +18,14 @@ from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.code_names import NO_WAY_BACK
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
+from etcdpilot.model.errors import (
+    ClusterFailed,
+    EtcdpilotError,
+    InternalError,
+    Refused,
+    SpecError,
+    VotersDiffer,
+)
 from etcdpilot.model.next_step import (
     DISCARDING,
     PURPOSES,
@@ -77,6 +84,8 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     is_variant = is_variant and failed.verb not in DISCARDING  # these depend on the others
     if advised and is_variant and not cluster.wanted.names <= set(advised.values_of("--lost")):
         return  # it asks for a decision about the command that the user has chosen
+    if isinstance(error, VotersDiffer):
+        return  # a quick look does not see the difference, and would advise to copy the leader
     if "topic" in error.facts:
         return  # it is a question, and names its answers
     if isinstance(error, Refused) and error.code == NO_WAY_BACK:

@@ -111,6 +111,7 @@ def test_a_learner_never_votes_for_a_leader_with_other_keys_even_after_an_interr
     assert LATE in " ".join(folder.run("apply", "--dry-run").out.split())
     promotion = folder.run("member", "promote", "--yes", code=None)
     assert promotion.code != 0 and "etcdpilot repair" in promotion.err, promotion
+    assert "etcdpilot apply" not in promotion.err
     assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
 
     shutil.rmtree(data_of(cluster, "etcd-2"))  # so the next repair compares late again
