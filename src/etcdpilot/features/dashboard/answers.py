@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.findings.diagnosis import QUESTIONS
@@ -15,6 +17,7 @@ from etcdpilot.model.reports.health_answers import HealthAnswer, Reply
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.reports.evidence import ClusterEvidence
 
 OLDEST_ANSWER = DIAGNOSE_SECONDS + 30  # by then, an open page has got the next diagnosis
 REPLIES = {
@@ -41,12 +44,21 @@ def why_not_current(cluster: WatchedCluster) -> str:
     return ""
 
 
+def with_present_age(evidence: ClusterEvidence) -> ClusterEvidence:
+    """Let the newest backup be as old as it is now, as in the key figure on the same page."""
+    desired = evidence.desired
+    if desired is None or desired.backups is None or desired.backups.newest is None:
+        return evidence
+    age = datetime.now(UTC) - desired.backups.newest.taken_at
+    return replace(evidence, desired=replace(desired, backups=replace(desired.backups, age=age)))
+
+
 def answers_view(cluster: WatchedCluster) -> Html:
     reason, diagnosis, checked = why_not_current(cluster), cluster.diagnosis, None
     if reason or diagnosis is None:
         answers = dict.fromkeys(HealthQuestion, HealthAnswer.not_checked(reason))
     else:
-        answers = health_answers(diagnosis.evidence, diagnosis.findings).answers
+        answers = health_answers(with_present_age(diagnosis.evidence), diagnosis.findings).answers
         checked = tag("small", "checked at ", when(local(diagnosis.evidence.now.timestamp())))
     # style.css shows this in place of the answers while the page gets no updates.
     offline = tag("p", "Not checked: the dashboard is unreachable.", class_="offline")

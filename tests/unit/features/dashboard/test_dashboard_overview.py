@@ -3,21 +3,25 @@
 import re
 import time
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from html import unescape
 
 import pytest
 
+from etcdpilot.diagnosing.summary.questions import backups_answer
 from etcdpilot.features.dashboard import answers, causes
 from etcdpilot.features.dashboard.health import quota_days
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import DataTrouble, LossCause
+from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers
 from etcdpilot.model.reports.member_blocks import MemberBlock, ProcessReport
+from etcdpilot.model.spec.backups import LastBackup
 from tests.support.accessibility import shortcomings
+from tests.unit.doctor_evidence import cluster_evidence, desired
 from tests.unit.features.dashboard.sample_dashboard import NAMES, browser, cluster, status
 
 __all__ = ["browser", "cluster"]  # fixtures
@@ -146,3 +150,12 @@ async def test_the_overview_has_the_evidence_that_doctor_shows(browser, cluster)
     cluster.diagnosis = replace(cluster.diagnosis, evidence=evidence)
     page = (await browser.get("/")).text
     assert "&lt;b&gt; is failed, exit code 3" in page and not shortcomings(page)
+
+
+def test_the_answer_about_backups_gives_the_age_of_now_and_not_of_the_last_check():
+    taken = datetime.now(UTC) - timedelta(minutes=8, seconds=5)
+    newest = LastBackup("prod/b", "file:///backups/prod/b", 3, taken, taken, "1")
+    backups = Backups(newest, timedelta(minutes=6), None, is_newest_present=True)
+    evidence = cluster_evidence(**desired(backups=backups))
+    answer = backups_answer(answers.with_present_age(evidence), ())
+    assert "is 8 minutes old" in answer.reason
