@@ -77,6 +77,7 @@ class Finding:
     lacks_cause: bool = field(default=False, compare=False)  # it says that a member fails, not why
     is_intended: bool = field(default=False, compare=False)  # a command was meant to cause it
     is_recorded: bool = field(default=False, compare=False)  # by the timer, and not seen now
+    place_name: str = field(default="", compare=False)  # for people, if `where` is a word of JSON
 
     @property
     def is_present_fault(self) -> bool:
@@ -90,7 +91,7 @@ class Finding:
         Both are named if they differ, unless the member has etcd's default name, "default".
         """
         if self.container in ("", self.where) or self.where == "default":
-            return self.container or self.where
+            return self.container or self.place_name or self.where
         return f"{self.container} (member {self.where})"
 
     @staticmethod
@@ -134,4 +135,4 @@ class Finding:
 
     def __str__(self) -> str:
         """Return one line with the severity, the code, the place and the problem."""
-        return f"{self.severity.value} {self.rule} {self.where}: {self.what}"
+        return f"{self.severity.value} {self.rule} {self.place_name or self.where}: {self.what}"

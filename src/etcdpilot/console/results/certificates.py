@@ -73,7 +73,7 @@ def next_phase(phase: RotationPhase) -> Remedy:
 def cells(row: CertificateRow, now: datetime) -> tuple[str, ...]:
     ends = f"{row.not_after:%Y-%m-%d}" if row.not_after else ""
     days = str((row.not_after - now).days) if row.not_after else ""
-    place = "this machine" if row.place in ("controller", "issued") else row.place
+    place = "this machine" if row.place == "issued" else row.place_name
     # Those of clients have their directory, because one client may have several.
     name = "/".join(row.path.split("/")[-2 if row.place == "issued" else -1 :])
     file = " ".join(part for part in (name, row.age and f"({row.age})") if part)

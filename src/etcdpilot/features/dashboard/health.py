@@ -220,8 +220,7 @@ def certificate_days(cluster: WatchedCluster) -> KeyFigure:
 
 
 def where_used(row: CertificateRow) -> str:
-    place = "this machine" if row.place == "controller" else row.place
-    return f"{row.purpose}, {place}"
+    return f"{row.purpose}, {row.place_name}"
 
 
 def quota_of(cluster: WatchedCluster, name: str = "") -> int:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.rotation import Rotation
 
 
+CONTROLLER = "controller"  # the place of the CAs, and of etcdpilot's own client certificate
 ISSUED = "issued"  # the place of the certificates of `pki client`
 SOON = timedelta(days=30)
 NOTICE = timedelta(days=16)  # two weeks for a person, and two days for a message to be sent
@@ -41,7 +42,7 @@ def is_blocking(finding: Finding) -> bool:
 class CertificateRow:
     """One certificate. None: unknown, or not applicable."""
 
-    place: str  # controller, or a member's name
+    place: str  # CONTROLLER, ISSUED, or a member's name
     path: str
     purpose: str  # peer authority, server, peer, client, operator
     used_by: str
@@ -53,6 +54,12 @@ class CertificateRow:
     findings: tuple[Finding, ...] = ()
     age: str = ""  # old or new for a CA during a rotation; former or last seen for a leaf
     title: str = ""  # for the beginning of a sentence, if that is not its path
+
+    @property
+    def place_name(self) -> str:
+        """Name the place for people. The files of a member called "controller" have full paths."""
+        is_in_state = self.place == CONTROLLER and not self.path.startswith("/")
+        return "this machine" if is_in_state else self.place
 
     @property
     def not_after(self) -> datetime | None:
@@ -85,6 +92,8 @@ class CertificateReport:
                 is_shared = is_of_expiry(finding) and row.has_expired(self.now) and not row.title
                 title = row.title or row.path
                 common = replace(finding, where=row.place)
+                if row.place_name != row.place:
+                    common = replace(common, place_name=row.place_name)
                 if is_of_expiry(finding) and finding.deadline is None:
                     common = replace(common, deadline=row.not_after)
                 if row.purpose == "peer" and finding.stops and not is_of_expiry(finding):

@@ -67,12 +67,13 @@ def merged(alike: Sequence[Finding]) -> Finding:
         return alike[0]
     places_by_text: dict[str, list[str]] = {}
     for finding in alike:
-        places_by_text.setdefault(finding.what, []).append(finding.where)
+        places_by_text.setdefault(finding.what, []).append(finding.place_name or finding.where)
     subjects = tuple(dict.fromkeys(finding.subject for finding in alike))
     lines = list(places_by_text)
     if len(lines) > 1 and len(subjects) > 1:
         lines = [f"{listed(tuple(places))}: {text}" for text, places in places_by_text.items()]
-    return replace(alike[0], where=listed(subjects), what="\n".join(lines), container="")
+    what = "\n".join(lines)
+    return replace(alike[0], where=listed(subjects), what=what, container="", place_name="")
 
 
 def in_general(alike: Sequence[Finding]) -> list[Finding]:

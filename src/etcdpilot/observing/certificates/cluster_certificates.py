@@ -26,6 +26,7 @@ from etcdpilot.model.facts import (
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.reports.certificate_rows import (
+    CONTROLLER,
     SOON,
     CertificateReport,
     CertificateRow,
@@ -62,7 +63,6 @@ from etcdpilot.rendering.certificate_files import certificate_files, client_auth
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, SEEN_CERTIFICATES
 
-CONTROLLER = "controller"
 BESIDE = "also trusted during the rotation"
 
 

@@ -183,10 +183,8 @@ def is_new(row: CertificateRow, began: datetime) -> bool:
 
 
 def places(findings: list[Finding]) -> str:
-    names = {"controller": "this machine", ISSUED: "clients"}
-    return "those of " + listed(
-        tuple(dict.fromkeys(names.get(each.where, each.where) for each in findings))
-    )
+    names = ("clients" if each.where == ISSUED else each.subject for each in findings)
+    return "those of " + listed(tuple(dict.fromkeys(names)))
 
 
 def unreached_consumers(wanted: ClusterSpec, report: CertificateReport) -> list[Trouble]:

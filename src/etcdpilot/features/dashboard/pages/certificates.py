@@ -71,7 +71,7 @@ def report_view(cluster: WatchedCluster, report: CertificateReport) -> Html:
 
 
 def cells(row: CertificateRow, now: datetime) -> list[Content]:
-    place = "this machine" if row.place == "controller" else row.place
+    place = row.place_name
     ends = "?"
     if row.not_after:
         days = (row.not_after - now).days
