@@ -83,7 +83,7 @@ async def require_no_alarm(context: StepContext) -> None:
     """Needed in addition to the plan, which cannot see alarms of a stopped cluster."""
     alarms = await context.connection.client().maintenance.alarms()
     if raised := sorted({alarm.type.value for alarm in alarms}):
-        repair = Command("recover nospace") if "NOSPACE" in raised else Command("doctor --deep")
+        repair = Command("repair") if "NOSPACE" in raised else Command("doctor --deep")
         raise ClusterFailed(
             "The members cannot be upgraded or downgraded while an alarm is raised.",
             why=f"{', '.join(raised)} is raised.",

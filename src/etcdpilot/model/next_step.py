@@ -30,6 +30,8 @@ DISCARDING = ("member replace", "member remove")
 # Code that knows only one fault advises this. Where the next step is known, it takes its place.
 REPAIR = Command("repair")
 ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
+# These are single repairs. A person is told to run `repair`, and JSON still has the command.
+SINGLE_REPAIRS = {Command("recover nospace"), Command("pki rescue")}
 USE_REPAIR = "Repair the cluster: " + REPAIR
 NO_SAFE_REJOIN = (
     "Beside a single voter, a rejoin races with the start script, and can cost the quorum."
@@ -301,13 +303,16 @@ def is_by_hand(step: NextStep) -> bool:
 def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
     """Append a pointer to `repair` to this advice, if `repair` can take the step.
 
-    Nothing is appended if the advice or the step's remedy names `repair` already.
+    Nothing is appended if the advice or the step's remedy names `repair` already. The pointer takes
+    the place of one of the SINGLE_REPAIRS.
     """
     if step is None or not is_by_hand(step) or names_repair(advice):
         return advice
     effect = "This shows its plan first"
     commands = set(Remedy(advice).commands)
     if commands and commands <= set(step.remedy.commands):
+        if commands <= SINGLE_REPAIRS:
+            return Remedy(notes_in(advice), "Next step: " + next_action(step))
         effect = "This replaces the commands above, and shows its plan first"
     return Remedy(advice, f"Next step: Repair the cluster. {effect}: " + REPAIR)
 

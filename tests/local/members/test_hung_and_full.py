@@ -136,7 +136,7 @@ def test_a_higher_quota_ends_the_alarm_also_after_an_interruption(cluster, membe
         cluster.run("kv", "put", f"/{number}", "x" * 100_000)
     cluster.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 100000}\n")
     cluster.run("apply", "--yes")
-    assert "recover nospace" in cluster.run("kv", "put", "/more", "x", code=None).err
+    assert "etcdpilot repair" in cluster.run("kv", "put", "/more", "x", code=None).err
     said = cluster.run("recover", "nospace", "--yes", code=6).err
     cluster.edit("100000", re.search(r"`(\d+MiB)`", said)[1])
     steps = cluster.run("plan", "-o", "json").document["steps"]

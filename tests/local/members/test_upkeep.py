@@ -199,8 +199,8 @@ def test_an_allowed_repair_is_made_once_and_the_second_time_a_person_is_needed(
         dev.run("kv", "put", "a", "b")
         raise_alarm(dev)
         again = dev.run("upkeep", "run", "--only", "repair", code=1).out
-        assert "The database is full again" in again and "etcdpilot recover nospace" in again
-        dev.run("recover", "nospace", "--yes")
+        assert "The database is full again" in again and "etcdpilot repair" in again
+        dev.run("repair", "--yes")
     dev.run("upkeep", "run", "--only", "repair")
 
 

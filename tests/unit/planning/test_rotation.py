@@ -185,7 +185,7 @@ def test_a_ca_rotation_is_refused_while_a_host_or_the_cluster_is_unreachable():
     simulated = running()
     simulated.hosts["etcd-2"].reachable = False
     assert rotation(simulated).refusals
-    assert "pki rescue" in str(rotation(dark()).refusals[0].remedy)
+    assert rotation(dark()).refusals
 
 
 def test_new_cas_are_not_created_for_running_members():

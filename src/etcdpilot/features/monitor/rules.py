@@ -306,7 +306,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
     warning = f"({share} >= {QUOTA_WARNING}) < {QUOTA_ERROR}"
     for expression, minutes, severity, advice, command in (
         (warning, 5, WARNING, "Defragmentation reclaims its free space.", Command("defrag")),
-        (f"{share} >= {QUOTA_ERROR}", 1, CRITICAL, "Free space now.", Command("recover nospace")),
+        (f"{share} >= {QUOTA_ERROR}", 1, CRITICAL, "Free space now.", Command("repair")),
     ):
         yield Alert(
             "EtcdDatabaseNearlyFull",

@@ -143,7 +143,7 @@ class AutomaticChange:
                 return Remedy(
                     "To see which keys take the space, and to make room once more:",
                     Command("top"),
-                    Command("recover nospace"),
+                    Command("repair"),
                 )
 
 

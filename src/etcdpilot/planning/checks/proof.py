@@ -50,14 +50,11 @@ def alarm_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
         blocked = [step for step in blocked if Trait.PAUSES_MEMBER not in step.traits]
     if observed.alarms and blocked:
         raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))
-        is_complete = not inputs.observed.membership.unusable  # as a defragmentation needs it
-        repair = Command("recover nospace") if is_complete else Command("repair")
+        repair = Command("repair") if "NOSPACE" in raised else Command("doctor --deep")
         yield Refusal(
             f"Cannot {blocked[0].title} while an alarm is raised.",
             f"{raised} is raised.",
-            Remedy(
-                "Repair that first:", repair if "NOSPACE" in raised else Command("doctor --deep")
-            ),
+            Remedy("Repair that first:", repair),
             "I22",
         )
 

@@ -135,7 +135,7 @@ def no_other_authority() -> Refusal:
     return Refusal(
         "etcdpilot does not replace the CA of kubeadm.",
         "kubeadm gives it to every node that joins. An expired one is renewed with the same key.",
-        Remedy("To renew all that has expired:", Command("pki rescue")),
+        Remedy("To renew all that has expired:", Command("repair")),
         "REF-009",
     )
 

@@ -232,12 +232,7 @@ def other_change_refusal(
     return Refusal(
         f"{wanted.name} does not match its cluster file.",
         f"Another change must be applied first: {others[0]}.",
-        Remedy(
-            "To see the changes and apply them:",
-            Command("apply"),
-            "If all certificates have expired:",
-            Command("pki rescue"),
-        ),
+        Remedy("To see the changes and apply them:", Command("apply")),
         "REF-008",
     )
 

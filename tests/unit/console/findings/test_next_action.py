@@ -47,6 +47,12 @@ def test_a_question_shows_the_answer_that_only_a_person_can_carry_out():
     assert next_step_text(question).endswith("etcdpilot repair")
 
 
+def test_a_person_is_told_to_repair_in_place_of_a_single_repair():
+    step = Repair.by(DOWN, Command("recover nospace"))
+    advice = ending_with_repair(Remedy("The database is full.", step.remedy), step)
+    assert advice.commands == (REPAIR,) and str(advice).startswith("The database is full.")
+
+
 def test_repair_is_said_to_replace_only_the_commands_that_it_would_run():
     step = Repair.by(DOWN, Command("member replace a"))
     assert "replaces the commands above" in str(ending_with_repair(step.remedy, step))

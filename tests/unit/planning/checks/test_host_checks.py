@@ -518,7 +518,7 @@ def test_only_the_guard_of_the_first_release_may_stay(text, digest, is_written):
 @pytest.mark.parametrize(
     ("alarm", "states", "command"),
     [
-        (AlarmType.NOSPACE, "vvv", "recover nospace"),
+        (AlarmType.NOSPACE, "vvv", "repair"),
         (AlarmType.NOSPACE, "vvd", "repair"),
         (AlarmType.CORRUPT, "vvv", "doctor --deep"),
     ],
