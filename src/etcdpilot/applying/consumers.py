@@ -10,6 +10,7 @@ from etcdpilot.applying.consumer_checks import lasting_failure, until_it_works
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
+from etcdpilot.hosts.foreign.kubeadm_config import read_config, write_config
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError, StalePlanError
 from etcdpilot.model.spec.consumers import (
@@ -123,7 +124,6 @@ async def until_it_may_restart(
 
 async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:
     """From the text that is there now. The first one is kept in a file."""
-    from etcdpilot.hosts.foreign.kubeadm_config import read_config, write_config
     from etcdpilot.rendering.kubeadm_config import with_external_etcd
 
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)

@@ -12,6 +12,7 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign.foreign_member import STARTING, ForeignMember
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.salvage.new_member import empty_wal
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import ServiceEdit
@@ -21,6 +22,7 @@ from etcdpilot.model.reports.starts import MemberLocation, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.state.given_up import note_place
 
@@ -56,8 +58,6 @@ async def give_new_identity(
     correction: MemberCorrection, member: ForeignMember, context: StepContext
 ) -> None:
     """Write an empty WAL with its new ID. Then etcd ignores the options of a first start."""
-    from etcdpilot.libs.salvage.new_member import empty_wal
-
     members = await context.connection.client().cluster.list()
     urls = context.wanted.member(correction.name).advertise_peer_urls
     entry = next((each for each in members.members if each.is_at(urls)), None)
@@ -99,7 +99,6 @@ async def restart_or_roll_back(
 async def shows_next_fault(correction: MemberCorrection, member: ForeignMember) -> bool:
     """Tell whether systemd now starts a member that was down, and etcd refuses an option that the
     correction has not touched. A rollback would hide that again."""
-    from etcdpilot.observing.installed.edited_members import after_edits
     from etcdpilot.observing.starts.failed_starts import examine
 
     before = member.installed
@@ -134,8 +133,6 @@ async def roll_back(
 
 def rollback_risk(correction: MemberCorrection, member: InstalledMember) -> str:
     """Say what harm a start with its old files would do. It may never have run with them."""
-    from etcdpilot.observing.installed.edited_members import after_edits
-
     # After an interruption, `member` has the corrected files already.
     old = after_edits(member, [replace(x, after=x.before or "") for x in correction.files])
     new = after_edits(member, correction.files)

@@ -21,6 +21,7 @@ from etcdpilot.applying import (
     versions,
 )
 from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.new_services import try_services
 from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.member_refs import plain_name
@@ -202,8 +203,6 @@ class StepExecutor(StepContext):
             case MoveIntoService():
                 return services.move_into_service(step, self)
             case TryServices():
-                from etcdpilot.applying.new_services import try_services
-
                 return try_services(step, self)
             case StopMembers():
                 return services.stop_all(step.members, self)

@@ -24,6 +24,7 @@ from etcdpilot.model.steps.node_steps import (
 )
 from etcdpilot.observing.certificates.node_certificates import newest_credentials
 from etcdpilot.observing.clock import Clock
+from etcdpilot.pki.authority import load_authority, prolonged
 from etcdpilot.state.restores import has_switched, unfinished
 
 READY_SECONDS, PAUSE_SECONDS = 300.0, 1.0
@@ -132,8 +133,6 @@ async def renew_on(
 
 async def renew_authority(name: str, directory: str, context: StepContext) -> None:
     """kubeadm has no command for that. The key is only in memory here."""
-    from etcdpilot.pki.authority import load_authority, prolonged
-
     driver, path = context.driver(name), f"{directory}/{kubeadm.AUTHORITY}"
     before = await driver.read(path)
     authority = load_authority(before, await driver.read(f"{directory}/{kubeadm.AUTHORITY_KEY}"))

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME
+from etcdpilot.applying.certificates import issuer_of
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.trust import written_pair
 from etcdpilot.etcd.cluster_connection import speaks_tls
@@ -157,8 +158,6 @@ def trusted(context: StepContext) -> bytes:
 
 def identity(name: str, folder: Path, context: StepContext) -> ClientPair | None:
     """A temporary certificate with the same content as the member's, or None without the CA key."""
-    from etcdpilot.applying.certificates import issuer_of
-
     wanted = context.wanted
     if not wanted.encrypted or name not in wanted.names:
         return None

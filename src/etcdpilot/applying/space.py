@@ -21,6 +21,7 @@ from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.etcd.space import FULL, NEARLY_FULL
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.reports.room import room_remedy, usage_text
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.space_steps import (
@@ -31,6 +32,7 @@ from etcdpilot.model.steps.space_steps import (
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
+from etcdpilot.observing.keys.contents import look_at_contents
 from etcdpilot.observing.members.member_pages import quota_in_metrics
 from etcdpilot.observing.members.member_status import ask
 
@@ -207,9 +209,6 @@ async def explain_size(
 ) -> tuple[str, Remedy]:
     """What fills a database that was just defragmented, and what would free enough. Reads all
     keys."""
-    from etcdpilot.model.reports.room import room_remedy, usage_text
-    from etcdpilot.observing.keys.contents import look_at_contents
-
     contents = await look_at_contents(connection.client(), only_sizes=True)
     whole, quota = status.db_size, status.db_size_quota or 0
     if isinstance(contents, Known):

@@ -11,6 +11,7 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.v2_summary import digest_of
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
@@ -82,7 +83,6 @@ async def keep_v2_keys(restore: Restore, context: StepContext) -> None:
 async def drop_v2_store(step: DropV2Store, context: StepContext) -> None:
     """Each key is deleted only if it is unchanged, and each directory only if it is empty. So a
     client that still writes loses nothing."""
-    from etcdpilot.model.etcd.v2_summary import digest_of
     from etcdpilot.observing.keys.v2_store import hidden_on_hosts, read_v2_store, v2_client
 
     connection = context.connection

@@ -18,6 +18,7 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
@@ -282,7 +283,6 @@ async def did_not_start(
 
 async def last_lines(names: tuple[str, ...], context: StepContext) -> list[str]:
     """Quote the logs of these members, once for those that say the same."""
-    from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines
     from etcdpilot.observing.starts.log_excerpts import excerpt_of
 
     async def block_of(name: str) -> MemberBlock:

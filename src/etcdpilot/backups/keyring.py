@@ -21,6 +21,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.lock import locked
 from etcdpilot.state.records import BACKUP_KEY, BACKUP_SIGNING, SigningKey, damaged
 
 if TYPE_CHECKING:
@@ -88,7 +89,6 @@ class Keyring:
     def _complete(state: StateFolder, *, has_local_key: bool) -> None:
         from etcdpilot.libs.envelope.keys import new_identity
         from etcdpilot.libs.envelope.signatures import new_signing_key
-        from etcdpilot.state.lock import locked
 
         if state.read(BACKUP_SIGNING) and (not has_local_key or state.read(BACKUP_KEY)):
             return

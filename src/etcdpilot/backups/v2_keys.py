@@ -14,9 +14,11 @@ from etcdpilot.backups.catalogue import stored_v2_size, v2_path
 from etcdpilot.backups.interface import NotThere, SnapshotStore, read_all
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.v2_exports import export_bytes
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, V2Copy, Verdict
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED
+from etcdpilot.model.etcd.v2_summary import gaps_of
 from etcdpilot.model.etcd.versions import Version
 
 if TYPE_CHECKING:
@@ -68,9 +70,6 @@ async def export_v2(
         return V2Export(warnings=(f"The backup has no keys of the v2 API. {error.what}{hint}",))
     if found is None:
         return V2Export()
-    from etcdpilot.backups.v2_exports import export_bytes
-    from etcdpilot.model.etcd.v2_summary import gaps_of
-
     content = export_bytes(found)
     digest = hashlib.sha256(content).hexdigest()
     copy = V2Copy(len(found.keys), len(content), digest, found.has_hidden, found.is_current)

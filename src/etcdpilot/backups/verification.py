@@ -5,6 +5,7 @@ import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from difflib import get_close_matches
 from itertools import product
 from pathlib import Path
 
@@ -249,8 +250,6 @@ class NoBackup(SpecError):
 
 
 async def _no_such_backup(name: str, store: SnapshotStore, cluster: str) -> SpecError:
-    from difflib import get_close_matches
-
     names = [each.name for each in (await backups(store, cluster)).manifests]
     near = get_close_matches(name, names, n=3, cutoff=0.8)
     shown = ", ".join(map(quoted, near or names[-3:]))

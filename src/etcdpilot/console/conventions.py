@@ -11,6 +11,8 @@ from functools import partial
 
 import click
 
+from etcdpilot.model.sentences import clean
+
 TIMED_OUT = "timed out"  # in `Context.obj`: the error
 WHOLE_HELP = "etcdpilot.whole_help"  # in `Context.meta`
 UNBROKEN_HYPHEN = "\u2011"
@@ -56,7 +58,6 @@ def show_requests(ctx: click.Context, option: click.Parameter, is_wanted: bool) 
     import logging
 
     from etcdpilot.libs.request_log import REQUESTS, is_tracing
-    from etcdpilot.model.sentences import clean
 
     class ToStderr(logging.Handler):
         def emit(self, record: logging.LogRecord) -> None:

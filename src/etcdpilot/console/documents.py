@@ -16,6 +16,7 @@ from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.codec import FORMER_NAMES, encode
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.state.membership import Membership
 
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.findings import Finding
@@ -27,7 +28,7 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.locks import RunningChange
-    from etcdpilot.model.state.membership import Membership, Quorum
+    from etcdpilot.model.state.membership import Quorum
     from etcdpilot.model.steps.steps import Step
 
 
@@ -190,8 +191,6 @@ def membership_document(membership: Membership) -> dict[str, Any]:
 
 
 def event_line(event: Event) -> str:
-    from etcdpilot.model.state.membership import Membership
-
     fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
     found: dict[str, Any] = {"event": name_of(event).lower()}
     for name, value in fields.items():

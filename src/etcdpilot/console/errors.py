@@ -8,11 +8,13 @@ import os
 import re
 import sys
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import click
 
 from etcdpilot.console.advice import selection
+from etcdpilot.console.documents import fields_of, next_step_document
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy
@@ -136,7 +138,6 @@ def usual_places() -> str:
     """For a write that has not named its file."""
     import shutil
     import tempfile
-    from pathlib import Path
 
     places = filter(Path.is_dir, (Path.cwd(), Path(tempfile.tempdir or "/tmp"), Path.home()))
     free = (f"{each} ({shutil.disk_usage(each).free >> 20} MiB free)" for each in places)
@@ -167,8 +168,6 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         "facts": error.facts,
     }
     if error.next_step is not None:
-        from etcdpilot.console.documents import next_step_document
-
         found["next_step"] = next_step_document(error.next_step, cluster)
     if error.loss is not None:
         from etcdpilot.console.losses import loss_document
@@ -179,8 +178,6 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
     elif error.promise:
         found["code"] = error.promise
     if isinstance(error, SpecError):
-        from etcdpilot.console.documents import fields_of
-
         names = ("file", "line", "column", "path", "what")
         found["problems"] = [fields_of(each, *names) for each in error.problems]
     return found

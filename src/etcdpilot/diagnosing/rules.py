@@ -26,6 +26,7 @@ from etcdpilot.diagnosing.members import (
     speed,
     versions,
 )
+from etcdpilot.diagnosing.members.log_events import with_log_events
 from etcdpilot.diagnosing.pods import drift
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
 from etcdpilot.model.code_names import (
@@ -223,8 +224,6 @@ def with_fitted_advice(findings: list[Finding], evidence: ClusterEvidence) -> li
         findings = for_containers(findings, evidence)
     findings = by_severity(findings)
     if evidence.events:
-        from etcdpilot.diagnosing.members.log_events import with_log_events
-
         findings = with_log_events(findings, evidence)
     if has_steps_to_judge(findings, evidence):
         from etcdpilot.diagnosing.printed_steps import with_judged_steps

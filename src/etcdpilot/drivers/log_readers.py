@@ -9,6 +9,7 @@ from functools import partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Protocol
 
+from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
@@ -124,8 +125,6 @@ class HostLog:
 
     async def _dated(self, text: str) -> str:
         """Give the last lines the time of the file if they have none, as after a wrong flag."""
-        from etcdpilot.libs.log_formats import parse_record, unwrap
-
         lines = text.splitlines()
         undated = len([*takewhile(lambda x: not parse_record(unwrap(x)).time, reversed(lines))])
         if not undated:

@@ -3,6 +3,8 @@ package may change at any time."""
 
 import os
 
+import etcdpilot
+
 # gRPC reads this once, when it is first imported, and otherwise writes its own lines to stderr:
 # failed handshakes, "fork() handlers". Every module of this package that imports grpc has passed
 # through here first.
@@ -12,7 +14,6 @@ TYPE_CHECKING = False
 if not TYPE_CHECKING:
 
     def __getattr__(name):
-        import etcdpilot
         from etcdpilot.etcd.other_names import no_name
 
         if name in etcdpilot.__all__:

@@ -1,7 +1,9 @@
 """Writes files so that readers never see half of one, and other users never see a key."""
 
 import errno
+import grp
 import os
+import pwd
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -26,9 +28,6 @@ class Owner:
 def find_owner(text: str) -> Owner:
     """USER or USER:GROUP, by name or number. Without a group, that of the user. SpecError if there
     is none."""
-    import grp
-    import pwd
-
     user, _, group = text.partition(":")
     try:
         account = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)

@@ -2,7 +2,9 @@
 reads every ordinary encoding, and names the file and the cause in each error."""
 
 import codecs
+import hashlib
 import io
+import json
 import os
 import re
 import sys
@@ -170,8 +172,6 @@ def read_password(source: Source) -> str:
 
 def parse_json(text: str, kind: InputKind) -> Any:
     """ValueError with a sentence if it is not JSON, or is nested too deeply."""
-    import json
-
     try:
         return _not_too_deep(json.loads(text), kind)
     except RecursionError:
@@ -260,7 +260,5 @@ def is_stream(path: Path) -> bool:
 
 
 def digest_of(path: Path) -> str:
-    import hashlib
-
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

@@ -9,6 +9,8 @@ from pathlib import Path
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.envelope.streams import NotOpened
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.export import exported_records
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.shared_document import SharedDocument
@@ -79,9 +81,6 @@ class LocalCopy:
 
     def _set_aside(self, document: SharedDocument) -> None:
         """The records of the state directory that this was."""
-        from etcdpilot.state.directory import StateFolder
-        from etcdpilot.state.export import exported_records
-
         root = self.folder.root
         names = {*exported_records(StateFolder(root, self.folder)), *document.contents}
         present = sorted(name for name in names if self.copies.exists(name))

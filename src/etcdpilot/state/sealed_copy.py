@@ -14,9 +14,10 @@ import base64
 import json
 import os
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.envelope.signatures import is_signed_by, sign
@@ -25,10 +26,6 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import SIGNATURE, derived_key, files_of, payload_of
 from etcdpilot.state.records import BACKUP_SIGNING, CONTROLLER
-
-if TYPE_CHECKING:
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-    from cryptography.hazmat.primitives.hpke import Suite
 
 MAGIC = b"etcdpilot state for a key 1 "
 PURPOSE = "etcdpilot/state-copy/1"
@@ -52,8 +49,6 @@ def is_for_age(public: str) -> bool:
 
 def key_of_passphrase(passphrase: str, salt: bytes = b"") -> tuple[str, str]:
     """The same, derived from a passphrase. The public key contains the salt."""
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-
     salt = salt or os.urandom(SALT)
     raw = derived_key(passphrase, salt)
     key = X25519PrivateKey.from_private_bytes(raw)
@@ -91,8 +86,6 @@ def _age_payload(copy: bytes, private: str) -> bytes | None:
 
 def seal_state(state: StateFolder, public: str) -> bytes:
     """Sign it if the cluster signs its backups. SpecError when there is nothing to copy."""
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
-
     document = json.loads(payload_of(state))
     if signer := state.read(BACKUP_SIGNING):
         document[SIGNATURE] = sign(signer.private, PURPOSE, document)
@@ -136,14 +129,10 @@ def _payload(copy: bytes, keys: PrivateKeys, where: str) -> bytes:
 
 
 def suite() -> Suite:
-    from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
-
     return Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.AES_256_GCM)
 
 
 def loaded(private: str) -> X25519PrivateKey:
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
-
     try:
         return X25519PrivateKey.from_private_bytes(base64.b64decode(private, validate=True))
     except ValueError:

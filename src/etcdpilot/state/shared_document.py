@@ -21,6 +21,7 @@ from etcdpilot.libs.envelope.streams import NotOpened, sealed, unsealed
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.reports.shared_state import StateVersion
+from etcdpilot.state.export import is_exported
 
 FORMAT = 1
 PURPOSE, ENDORSEMENT = "etcdpilot/state/1", "etcdpilot/state-signer/1"
@@ -96,8 +97,6 @@ class SharedDocument:
 
 def records_in(contents: Mapping[str, bytes]) -> dict[str, bytes]:
     """Without the notes."""
-    from etcdpilot.state.export import is_exported
-
     return {name: content for name, content in contents.items() if is_exported(name)}
 
 

@@ -27,8 +27,10 @@ from etcdpilot.model.plans.saved_plans import (
 )
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
+from etcdpilot.releases.downloads import local_path
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.upkeep import drop_proposal
 from etcdpilot.workflows.change.interface import Change, Origin
 from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed
@@ -54,7 +56,6 @@ def files_of(file: Path, wanted: ClusterSpec) -> Iterator[tuple[str, Path]]:
             yield f"the program {name}", Path(wanted.source.path) / name
     if isinstance(wanted.source, Archive) and not wanted.source.sha256:
         from etcdpilot.releases.archives import SUMS
-        from etcdpilot.releases.downloads import local_path
 
         folder = wanted.source.url.rpartition("/")[0].replace("{version}", str(wanted.version))
         if sums := local_path(f"{folder}/{SUMS}"):
@@ -145,7 +146,6 @@ def applying_proposal(
     chosen: SelectedCluster, plan: Plan, proposed: AutomaticChange
 ) -> Iterator[Change]:
     """The change that `upkeep run` has proposed. The proposal is dropped when the block ends."""
-    from etcdpilot.state.upkeep import drop_proposal
     from etcdpilot.workflows.upkeep.unattended import change_for
 
     try:

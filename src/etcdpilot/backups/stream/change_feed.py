@@ -25,6 +25,7 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.continuation import ENDED, NOT_KNOWN
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.observing.members.users import is_enabled
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -294,8 +295,6 @@ class LeaseTtls:
 async def users_digest(connection: ClusterConnection) -> str:
     """Changes with users and roles, which make no events. Empty if there never were any. etcd 3.4
     does not tell that a password was changed."""
-    from etcdpilot.observing.members.users import is_enabled
-
     auth = connection.client().auth
     with suppress(Unsupported):
         status = await auth.status()

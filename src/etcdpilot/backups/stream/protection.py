@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.keyring import Keyring, Sealing
+from etcdpilot.backups.plain_snapshot import no_key
 from etcdpilot.backups.signatures import Authenticity, authenticity, signature_of
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.snapshot.values import Signature
@@ -57,7 +58,6 @@ class SegmentKeys:
 
     def unseal(self, content: bytes, name: str) -> bytes:
         """Refused without the right key."""
-        from etcdpilot.backups.plain_snapshot import no_key
         from etcdpilot.libs.envelope.streams import NotOpened, WrongKey, unsealed
 
         if is_age(content) and not self._identities:

@@ -9,6 +9,7 @@ import click
 from etcdpilot.console.changing.dialog import ask
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
+from etcdpilot.workflows.timers.store_access import STORE_VARIABLES
 
 CHOICE = ("ETCDPILOT_FILE", "ETCDPILOT_STATE")  # variables that select the cluster
 
@@ -44,7 +45,6 @@ def own_call() -> list[str]:
 
 def with_sudo() -> list[str]:
     """sudo drops most variables. It keeps those that are named."""
-    from etcdpilot.workflows.timers.store_access import STORE_VARIABLES
     from etcdpilot.workflows.timers.systemd_timer import SETTINGS
 
     names = [name for name in (*CHOICE, *SETTINGS, *STORE_VARIABLES) if os.environ.get(name)]

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import as_called
-from etcdpilot.console.errors import wants_json
+from etcdpilot.console.errors import add_next_step, wants_json
 from etcdpilot.console.findings.status import quorum_text
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.libs.countdown import time_left
@@ -27,6 +27,7 @@ from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.member_state import described
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
 from etcdpilot.model.units import plural, size
@@ -186,7 +187,6 @@ OPTION_LINE = re.compile(
 def option_value(known: Option, value: str | None) -> str:
     """Word a value of an option of etcd with its unit. None stands for its default."""
     from etcdpilot.model.etcd.etcd_option_table import OptionKind
-    from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 
     if value is None and known.name != ENABLE_V2:  # its default depends on the release
         value = known.default
@@ -220,8 +220,6 @@ def agreement_text(plan: Plan, *, details: bool) -> str:
 
 def advised_refusals(plan: Plan) -> tuple[Refusal, ...]:
     """Return the refusals of a refused plan, with the next step in the first."""
-    from etcdpilot.console.errors import add_next_step
-
     first, *others = plan.refusals
     error = first.error
     if context := click.get_current_context(silent=True):

@@ -11,6 +11,7 @@ from typing import NoReturn
 import click
 
 from etcdpilot.console.advice import shown
+from etcdpilot.console.findings.member_blocks import block_texts
 from etcdpilot.console.findings.status import left_to_do, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_events import side_notes
@@ -129,7 +130,6 @@ def causes_first(groups: Sequence[FindingGroup], diagnosis: Diagnosis) -> list[F
 
 def evidence_texts(diagnosis: Diagnosis, findings: Sequence[str], *, details: bool) -> list[str]:
     """Word the blocks of evidence below these findings, and say if no rule knows the cause."""
-    from etcdpilot.console.findings.member_blocks import block_texts
     from etcdpilot.diagnosing.summary.member_blocks import member_blocks
 
     if not details and diagnosis.findings and diagnosis.findings[0].is_intended:

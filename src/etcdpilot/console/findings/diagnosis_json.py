@@ -12,6 +12,7 @@ from etcdpilot.console.documents import (
 )
 from etcdpilot.console.findings.diagnosis import answers_of
 from etcdpilot.diagnosing.summary.effects import is_cause_unknown
+from etcdpilot.diagnosing.summary.member_blocks import member_blocks
 from etcdpilot.model.advice import rendered
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -40,8 +41,6 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
 
 def blocks_document(evidence: ClusterEvidence) -> list[dict[str, Any]]:
     """Return the JSON of the blocks of evidence, in which nothing is shortened."""
-    from etcdpilot.diagnosing.summary.member_blocks import member_blocks
-
     return [asdict(block) for block in member_blocks(evidence)]
 
 

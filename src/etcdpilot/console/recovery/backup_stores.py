@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
@@ -26,6 +27,7 @@ from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, keyring_of, store_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -126,7 +128,6 @@ def find_where(
 
 def select_for_reading(file: str | None, state: str | None, url: str | None) -> SelectedCluster:
     """Select the cluster. Stand-ins replace a missing cluster file, and an unusable state."""
-    from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
     from etcdpilot.model.spec.external import external_cluster
 
     try:
@@ -160,7 +161,6 @@ def empty_state(notice: str) -> Path:
 def names_in(store: SnapshotStore) -> list[str]:
     """List the clusters that have backups there. The caller may be in an event loop."""
     import asyncio
-    from concurrent.futures import ThreadPoolExecutor
 
     from etcdpilot.backups.interface import NAME, NotThere
 

@@ -12,6 +12,7 @@ import click
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.selecting.cluster_selection import Callback
 from etcdpilot.console.text import clean, columns, mark
+from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment, moment_of
 from etcdpilot.model.units import time_text
@@ -123,7 +124,6 @@ def periods_text(chains: Sequence[Chain]) -> str:
 
 def periods_document(chains: Sequence[Chain]) -> dict[str, Any]:
     from etcdpilot.backups.stream.periods import periods_of
-    from etcdpilot.model.codec import encode
 
     return {
         "periods": encode(periods_of(chains), tagged=False),

@@ -6,11 +6,13 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.backups.keyring import key_text
 from etcdpilot.console.changing.dialog import ask
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.state.sealed_copy import needs_passphrase, private_key_for
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"
 TRUST_STATE_COPY = flag(
@@ -28,8 +30,6 @@ def believes(doubt: str, *, is_trusted: bool) -> bool:
 
 def given_keys(wanted: ClusterSpec) -> tuple[str, ...]:
     """Return all private keys that the user has given. A copy may be for a former recovery key."""
-    from etcdpilot.backups.keyring import key_text
-    from etcdpilot.state.sealed_copy import needs_passphrase, private_key_for
     from etcdpilot.workflows.context.shared_places import key_files
 
     keys = tuple(key_text(Path(each)) for each in key_files())

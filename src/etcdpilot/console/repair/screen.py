@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import ignoring_closed_output
 from etcdpilot.console.losses import cause_lines, consequence_texts, copies_text
+from etcdpilot.console.recovery.copy_table import USED
+from etcdpilot.console.recovery.recoveries import comparison_text, decisive_rows, is_unremarkable
 from etcdpilot.console.repair.heartbeat import Heartbeat
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.losses import DataTrouble, LossReport
@@ -110,13 +112,6 @@ class RepairScreen:
 
     def print_comparison(self, table: CopyTable) -> None:
         """Print what reading the copies has shown. Their table is left out if it adds nothing."""
-        from etcdpilot.console.recovery.copy_table import USED
-        from etcdpilot.console.recovery.recoveries import (
-            comparison_text,
-            decisive_rows,
-            is_unremarkable,
-        )
-
         self.print_once(*cause_lines(table.causes))
         rows = decisive_rows(table.rows)
         copies = {(row.name, row.revision, row.verdict == USED) for row in rows}

@@ -17,6 +17,7 @@ from etcdpilot.console.changing.dialog import confirm, confirm_steps, prompting,
 from etcdpilot.console.documents import dump
 from etcdpilot.console.findings.diagnosis import finding_text
 from etcdpilot.console.recovery.backup_stores import Finder
+from etcdpilot.console.recovery.copy_table import copy_table
 from etcdpilot.console.recovery.restores import RestoreOutcome, after_text, restore_outcome
 from etcdpilot.console.repair import report as reports
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
@@ -123,8 +124,6 @@ class RepairTerminal:
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
         """Print how the copies of the data compare with `best`, which a rebuild would use."""
-        from etcdpilot.console.recovery.copy_table import copy_table
-
         table = copy_table(copies, best)
         self.has_uncounted_loss = table.has_uncounted_loss
         self.screen.print_comparison(table)

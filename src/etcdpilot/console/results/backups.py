@@ -15,9 +15,12 @@ from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, printable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange
+from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read_revisions
 from etcdpilot.libs.snapshot.table_values import Tables
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size, time_text
 
@@ -300,9 +303,6 @@ def snapshot_json(
 
 
 def _pairs(database: BoltFile, wanted: Wanted) -> Iterator[KeyValue]:
-    from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_keys
-    from etcdpilot.model.errors import SpecError
-
     try:
         yield from islice(live_keys(database, at=wanted.at, prefix=wanted.prefix), wanted.limit)
     except OutOfRange as why:
@@ -383,9 +383,6 @@ def _summary_lines(database: BoltFile, manifest: Manifest | None) -> Iterator[st
 
 
 def _summary_document(database: BoltFile) -> dict[str, Any]:
-    from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions
-    from etcdpilot.libs.snapshot.tables import read_tables
-
     revisions = read_revisions(database)
     return {
         "revision": revisions.current,

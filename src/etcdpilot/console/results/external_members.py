@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.findings.status import summary
+from etcdpilot.diagnosing.wording.option_edits import change_options
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.spec.managers import PLAIN, Manager
+from etcdpilot.rendering.join_instructions import Newcomer, options, start_instructions
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import MemberRow, Status
-    from etcdpilot.rendering.join_instructions import Newcomer
 
 
 def added_text(name: str, status: Status, steps: int) -> str:
@@ -74,8 +75,6 @@ def next_step(name: str, status: Status, steps: int) -> str:
 
 
 def newcomer(name: str, row: MemberRow, status: Status) -> Newcomer:
-    from etcdpilot.rendering.join_instructions import Newcomer
-
     other = next(each for each in status.members if each.client_urls and each.peer_urls)
     peers = {each.name: each.peer_urls for each in status.members}
     return Newcomer(
@@ -99,8 +98,6 @@ def start_documents(status: Status) -> list[dict[str, Any]]:
 
 
 def start_document(new: Newcomer) -> dict[str, Any]:
-    from etcdpilot.rendering.join_instructions import options
-
     return {
         "event": "awaitsstart",
         "host": new.host,
@@ -110,9 +107,6 @@ def start_document(new: Newcomer) -> dict[str, Any]:
 
 
 def start_text(new: Newcomer) -> str:
-    from etcdpilot.diagnosing.wording.option_edits import change_options
-    from etcdpilot.rendering.join_instructions import options, start_instructions
-
     again = "Once it is up, run the same command again to promote it."
     for member in new.installed:
         if member.files and new.peer_url in member.urls("initial-advertise-peer-urls"):

@@ -16,6 +16,7 @@ from etcdpilot.console.selecting.endpoints import (
 )
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
+from etcdpilot.model.etcd.comparison import Effort
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -117,8 +118,6 @@ def find_diagnosis(
 def look_at_cluster(
     call: Invocation, chosen: AnyCluster, *, compare_data: bool, deep: bool
 ) -> Look:
-    from etcdpilot.model.etcd.comparison import Effort
-
     effort = Effort.COMPLETE if compare_data or deep else None
     if isinstance(chosen, ExternalCluster):
         config, name = chosen.config(), chosen.name

@@ -10,6 +10,8 @@ import click
 from click.shell_completion import CompletionItem
 
 from etcdpilot.console.selecting.cluster_selection import default_state, find_file
+from etcdpilot.files.user_files import read_text
+from etcdpilot.model.errors import EtcdpilotError
 
 
 def complete_members(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -43,9 +45,7 @@ def cluster_file(ctx: click.Context) -> tuple[Path | None, dict[str, Any]]:
     """The path and the contents of the cluster file. Empty if it cannot be read."""
     import yaml
 
-    from etcdpilot.files.user_files import read_text
     from etcdpilot.libs.yaml_text import read_document
-    from etcdpilot.model.errors import EtcdpilotError
 
     root = ctx.find_root()
     named = ctx.params.get("own_file") or root.params.get("file")

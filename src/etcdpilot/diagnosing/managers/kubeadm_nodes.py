@@ -4,6 +4,7 @@ import posixpath
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.causes import with_cause
+from etcdpilot.diagnosing.managers.moved_nodes import new_address
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.code_names import PARKED_CONTROL_PLANE, SECOND_MANIFEST
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
@@ -18,8 +19,6 @@ from etcdpilot.model.state.installed import InstalledMember
 def with_node_faults(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Put a second manifest first: beside it, no edit and no stop works as other findings say."""
     for node in evidence.moved_nodes:
-        from etcdpilot.diagnosing.managers.moved_nodes import new_address
-
         found = with_cause(new_address(node, evidence), found)
     for cause in second_manifests(evidence):
         found = with_cause(cause, found)

@@ -24,6 +24,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.spec.certificates import name_text
 from etcdpilot.model.state.member_state import Port, Standing
 
 ANNOUNCED = ("initial-advertise-peer-urls", "initial-cluster")
@@ -126,8 +127,6 @@ def unfinished_switch(evidence: ClusterEvidence) -> Iterator[Finding]:
 def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Members may trust several CAs, as during a rotation. So this counts only for a member that
     has no leader."""
-    from etcdpilot.model.spec.certificates import name_text
-
     members = [each for each in members_of(evidence) if each.peer and each.peer.signer]
     signers = {each.name: each.peer.signer for each in members if each.peer and each.peer.signer}
     working = [each.name for each in members if standing(each, evidence).works]

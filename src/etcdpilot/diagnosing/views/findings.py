@@ -6,8 +6,10 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, standing
 from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
+from etcdpilot.diagnosing.views.loopback import kept_out_by, loopback_finding
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
+from etcdpilot.diagnosing.views.together import checked_together
 from etcdpilot.diagnosing.wording.option_edits import (
     change_options,
     file_edits,
@@ -16,6 +18,7 @@ from etcdpilot.diagnosing.wording.option_edits import (
     with_same_data,
 )
 from etcdpilot.diagnosing.wording.restart_steps import with_edits
+from etcdpilot.lint.texts import compatible
 from etcdpilot.model.advice import Act, Advice, Command, instruct
 from etcdpilot.model.code_names import (
     BAD_OPTION_VALUE,
@@ -100,8 +103,6 @@ def all_mistakes(members: Sequence[MemberComparison]) -> Mapping[MemberCompariso
     mistakes = {x: [*surroundings.unset_variables(x), *mistakes_of(x)] for x in members}
     if not any(each.changes for own in mistakes.values() for each in own):
         return mistakes
-    from etcdpilot.diagnosing.views.together import checked_together
-
     return checked_together(mistakes)
 
 
@@ -112,8 +113,6 @@ def with_loopback(
 
     Advice for the members that are kept out waits, because it would be made from these URLs.
     """
-    from etcdpilot.diagnosing.views.loopback import kept_out_by, loopback_finding
-
     causes, waiting = [], set[str]()
     for member in sorted(members, key=lambda each: each.installed.name):
         if outside := kept_out_by(member):
@@ -248,7 +247,6 @@ def mistakes_of(member: MemberComparison) -> list[Mistake]:
 def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Fix:
     """Every edit implies a start, which a member that has lost its data must not get unasked."""
     from etcdpilot.lint.member_files import MemberFiles
-    from etcdpilot.lint.texts import compatible
 
     installed = member.installed
     changes = {name: value for each in mistakes for name, value in each.changes.items()}

@@ -16,6 +16,7 @@ from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember, NextStart
+from etcdpilot.rendering.manifests import host_mounts, with_host_mount
 
 SAVE = Remedy("Leave it running, and first save what it serves:", Command("backup save etcd.db"))
 
@@ -198,8 +199,6 @@ def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:
     """
     if not (member.is_static_pod and member.files and in_use):
         return
-    from etcdpilot.rendering.manifests import host_mounts, with_host_mount
-
     manifest = member.files[0]
     if any(f"{in_use}/".startswith(f"{each}/") for each in host_mounts(manifest.text)):
         return

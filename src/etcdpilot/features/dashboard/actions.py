@@ -14,6 +14,8 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.workflows.change.interface import Goal
+from etcdpilot.workflows.commands.table import open_change
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -173,8 +175,6 @@ def continuation(run: RecordedRun) -> DashboardAction | None:
 @asynccontextmanager
 async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """The change that an action stands for. Refused if this cluster does not allow it."""
-    from etcdpilot.workflows.commands.table import open_change
-
     if isinstance(cluster.chosen, ExternalCluster) and action.do not in WITHOUT_HOSTS:
         raise Refused(
             f"etcdpilot does not reach the hosts of {cluster.name}.",
@@ -229,8 +229,6 @@ def single_stage(action: DashboardAction, cluster: WatchedCluster) -> Change | N
 
 def as_one_plan(change: Change, action: DashboardAction) -> Change:
     """Limit a change to its first plan, because a page approves only that one."""
-    from etcdpilot.workflows.change.interface import Goal
-
     if action.do == "start":
         return replace(change, goal=Goal.KEEP_HEALTHY)
     if action.do in ("restart", "defrag", "move-leader", "rotate-ca"):

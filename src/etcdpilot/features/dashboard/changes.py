@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import size
+from etcdpilot.pki.authority import CLOCK_TOLERANCE
 
 if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
@@ -160,8 +161,6 @@ def words_for(before: str, state: str) -> tuple[str, str, bool]:
 def of_certificates(report: CertificateReport) -> Iterator[Happening]:
     """Ours are valid from a little before they were issued. They are not counted, because the
     number depends on which hosts are reachable."""
-    from etcdpilot.pki.authority import CLOCK_TOLERANCE
-
     for row in report.rows:
         if row.facts and (at := row.facts.not_before + CLOCK_TOLERANCE) <= report.now:
             yield Happening(at.timestamp(), "certificate", "Issued certificates")

@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from etcdpilot.backups.store_urls import open_store
+from etcdpilot.backups.verification import backups
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.console.recovery.backup_stores import find_where
 from etcdpilot.console.selecting.endpoints import (
@@ -34,8 +36,12 @@ from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.status_verdict import with_running_change
+from etcdpilot.workflows.pki import certificates
+from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
+from etcdpilot.workflows.upkeep.current_problems import current_problems
 
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
@@ -342,8 +348,6 @@ class WatchedCluster:
         return DIAGNOSE_SECONDS if is_fine else TROUBLE_SECONDS
 
     async def _diagnose(self) -> None:
-        from etcdpilot.workflows.upkeep.current_problems import current_problems
-
         context, members = self.connected(), self._members()
         try:
             found = await self._diagnosis_of(context)
@@ -364,7 +368,6 @@ class WatchedCluster:
     async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
         from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
         from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-        from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
 
         if isinstance(self.chosen, ExternalCluster):
             config = self.chosen.config()
@@ -375,8 +378,6 @@ class WatchedCluster:
         return await with_next_step(self.chosen, context, diagnosis)
 
     async def _report(self) -> None:
-        from etcdpilot.workflows.pki import certificates
-
         context = self.connected()
         try:
             self.certificates = await certificates.report(context)
@@ -392,8 +393,6 @@ class WatchedCluster:
         await self.look_at_backups()
 
     async def look_at_backups(self) -> None:
-        from etcdpilot.backups.verification import backups
-
         try:
             async with store_deadline(LONGEST_LOOK * 3, waits=False):
                 self.backups = await backups(store := self.store(), self.name)
@@ -415,9 +414,6 @@ class WatchedCluster:
     def store(self) -> SnapshotStore:
         """That of the cluster file, if there is one. HostFailed while the cluster was never
         reached."""
-        from etcdpilot.backups.store_urls import open_store
-        from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
-
         if isinstance(self.chosen, SelectedCluster):
             return store_of(self.chosen.wanted, self.chosen.state)
         if self.root is None:

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.verification import snapshot_named
+from etcdpilot.console.recovery.backup_stores import opened_snapshot
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.periods import time_of
 from etcdpilot.features.dashboard.pieces import local
@@ -17,6 +19,8 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.units import time_text
+from etcdpilot.workflows.keys.backup_keys import sorted_keys
+from etcdpilot.workflows.keys.undo import plan_undo
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -62,8 +66,6 @@ class UndoOffer:
 
 
 async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
-    from etcdpilot.workflows.keys.undo import plan_undo
-
     if wish.backup:
         earlier = await keys_of_backup(wish, cluster)
     elif wish.revision:
@@ -86,8 +88,6 @@ async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient)
 
 
 async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys:
-    from etcdpilot.backups.verification import snapshot_named
-
     async with snapshot_named(wish.backup, cluster.store(), cluster.name) as snapshot:
         kvs = await asyncio.to_thread(keys_in, snapshot, wish.prefix)
     taken = f", taken at {time_text(snapshot.manifest.taken_at)}" if snapshot.manifest else ""
@@ -150,9 +150,6 @@ async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedClust
 
 
 def keys_in(snapshot: BackupInput, prefix: bytes) -> list[KeyValue]:
-    from etcdpilot.console.recovery.backup_stores import opened_snapshot
-    from etcdpilot.workflows.keys.backup_keys import sorted_keys
-
     with opened_snapshot(snapshot) as database:
         return sorted_keys(database, prefix)
 

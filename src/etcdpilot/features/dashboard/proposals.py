@@ -26,6 +26,7 @@ from etcdpilot.model.plans.runs import PlanOutline, outline
 from etcdpilot.model.plans.saved_plans import without_secrets
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
+from etcdpilot.workflows.change.interface import Goal
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -177,7 +178,6 @@ class Planner:
 
     async def _carry_out(self, proposal: PlanForAction, dialog: Approving) -> None:
         from etcdpilot.workflows.change.final_checks import require_complete
-        from etcdpilot.workflows.change.interface import Goal
 
         proposal.error = None
         reserve_nonce(proposal.nonce)

@@ -23,6 +23,7 @@ from etcdpilot.etcd.transport.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
+from etcdpilot.observing.members.member_status import reconsider_avoided
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -49,8 +50,6 @@ class KeyCluster:
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
-        from etcdpilot.observing.members.member_status import reconsider_avoided
-
         chosen = self.call.choose_cluster()
         if isinstance(chosen, ExternalCluster):
             from etcdpilot.workflows.context.external import open_endpoints

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.backups.lineage import Lineage, request_running_cluster
 from etcdpilot.console.advice import warn
 from etcdpilot.console.recovery.backup_stores import opened_snapshot
 from etcdpilot.console.recovery.moments import chains_of, snapshot_or_moment
@@ -24,11 +25,17 @@ from etcdpilot.features.keys.queries import (
     each_of,
     keys_in_etcd,
 )
+from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
+from etcdpilot.libs.snapshot.mvcc import read_revisions
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.reports.kept_copies import is_kept_name
+from etcdpilot.observing.keys.key_history import oldest_revision
+from etcdpilot.workflows.keys.backup_keys import sorted_keys
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -60,8 +67,6 @@ class PastState:
 
     async def limit_to_cluster(self, client: CoreClient, key: bytes) -> None:
         """Make `latest` and moments mean those of the cluster that answers."""
-        from etcdpilot.backups.lineage import request_running_cluster
-
         if self.moment is not None or self.backup == "latest":
             header = (await client.kv.range(key or b"\0", count_only=True)).header
             request_running_cluster(self.where.finder.keyring().state, header.cluster_id)
@@ -132,10 +137,6 @@ async def keys_then(
 
 def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:
     """Warn if the members in a backup cannot have founded this cluster. Kept copies never have."""
-    from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
-    from etcdpilot.libs.snapshot.tables import read_tables
-    from etcdpilot.model.reports.kept_copies import is_kept_name
-
     tables = read_tables(database)
     if name != "latest" and not is_kept_name(name) and is_of_cluster(tables, cluster_id) is False:
         members = ", ".join(url for each in tables.members for url in each.peer_urls)
@@ -143,9 +144,6 @@ def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:
 
 
 def page_of(database: BoltFile, wanted: KeySelection) -> KeyPage:
-    from etcdpilot.libs.snapshot.mvcc import read_revisions
-    from etcdpilot.workflows.keys.backup_keys import sorted_keys
-
     found = sorted_keys(database, wanted.key, wanted.revision)
     found = found if wanted.prefix else [each for each in found if each.key == wanted.key]
     header = Header(0, 0, wanted.revision or read_revisions(database).current, 0)
@@ -156,9 +154,7 @@ async def with_recorded(
     where: KeyCluster, client: CoreClient, key: bytes, live: tuple[WatchEvent, ...]
 ) -> list[WatchEvent | CompactedGap]:
     """Add the changes that etcd has compacted, and mark the gaps between the recorded periods."""
-    from etcdpilot.backups.lineage import Lineage
     from etcdpilot.backups.stream.history import recorded_history
-    from etcdpilot.observing.keys.key_history import oldest_revision
 
     if not has_cluster_file(where):
         return list(live)

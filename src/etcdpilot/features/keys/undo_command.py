@@ -23,6 +23,7 @@ from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, on
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.state.restore_record import REGISTRY_PREFIX
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
@@ -145,7 +146,6 @@ async def carry_out(
 def refuse_objects(plan: UndoPlan, copy: str) -> None:
     """Raise Refused if the plan writes objects of Kubernetes, which refer to each other."""
     from etcdpilot.model.code_names import NO_WAY_BACK
-    from etcdpilot.model.state.restore_record import REGISTRY_PREFIX
 
     if any(each.key.startswith(REGISTRY_PREFIX) for each in plan.reversals):
         how = "To see which objects differ, so that you can create them again with kubectl:"

@@ -5,9 +5,11 @@ import os
 import re
 import stat
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
+from subprocess import PIPE, Popen, TimeoutExpired
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.scripts.old_systems import portable
@@ -94,7 +96,6 @@ class LocalMachine:
     def ask(self, doing: str, script: str, *arguments: str) -> bytes:
         """Use a thread, as the caller may be in an event loop. No script runs below a `root`."""
         import asyncio
-        from concurrent.futures import ThreadPoolExecutor
 
         if self._root:
             return b""
@@ -129,8 +130,6 @@ def run_within(seconds: float, words: tuple[str, ...], stdin: bytes) -> tuple[in
 
     A late one gets SIGTERM before SIGKILL, because its trap may have to resume a suspended etcd.
     """
-    from subprocess import PIPE, Popen, TimeoutExpired
-
     with Popen(words, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=child_environment()) as process:
         try:
             output, errors = process.communicate(stdin, seconds)

@@ -11,6 +11,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from decimal import Decimal
+from difflib import get_close_matches
 from typing import assert_never
 from urllib.parse import urlsplit
 
@@ -147,8 +148,6 @@ def _meant_unit(name: str, number: int) -> str:
 
 def meant_value(option: Option, text: str) -> str | None:
     """Return the only reading of a wrong value, or None. An empty one stands for the default."""
-    from difflib import get_close_matches
-
     readings = get_close_matches(text, [_word(x)[0] for x in option.choices.split()], cutoff=0.85)
     if why_not_meant(option.name, text):
         unit = _meant_unit(option.name, int(text)) if option.kind is OptionKind.BYTES else "s"

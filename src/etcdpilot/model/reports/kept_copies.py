@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import posixpath
 import re
 
@@ -21,8 +22,6 @@ def kept_name(member: str, path: str) -> str:
 
 def short_name(name: str) -> str:
     """Return six digits that stand for a kept copy, on every machine and after it has moved."""
-    import hashlib
-
     member, path = split_name(name) or ("", name)
     own = f"{member.partition('@')[0]}:{posixpath.basename(path)}"
     return hashlib.sha256(own.encode(errors="replace")).hexdigest()[:6]

@@ -34,6 +34,10 @@ from etcdpilot.model.spec.given import (
     source_name,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.pki.certificate_parser import chain, read_certificates
+from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
+from etcdpilot.pki.keys import load_key, public_key_digest
+from etcdpilot.pki.remedies import IssuedBy
 from etcdpilot.rendering.certificate_files import client_authority, is_wildcard, peer_authority
 from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.passphrases import is_sealed
@@ -163,10 +167,6 @@ Texts = dict[str, bytes | None]
 
 
 def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> GivenPair:
-    from etcdpilot.pki.certificate_parser import chain, read_certificates
-    from etcdpilot.pki.checks import CertificateContext, check_certificate
-    from etcdpilot.pki.remedies import IssuedBy
-
     def pair(facts: CertificateFacts | None, *findings: Finding) -> GivenPair:
         return GivenPair(use.owner, use.purpose, use.certificate, facts, findings, use.addresses)
 
@@ -203,8 +203,6 @@ def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> Given
 
 def look_at_key(path: str, text: bytes | None) -> tuple[str | None, tuple[Finding, ...]]:
     """The digest of its public key, or findings."""
-    from etcdpilot.pki.keys import load_key, public_key_digest
-
     if text is None:
         return None, (unreadable(path, None),)
     try:
@@ -220,10 +218,6 @@ def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterat
 
 def look_at_authorities(path: str, text: bytes | None, now: datetime) -> SignerObservation:
     """Return the first CA of a file, and what is wrong with any of them."""
-    from etcdpilot.pki.certificate_parser import read_certificates
-    from etcdpilot.pki.checks import check_authority
-    from etcdpilot.pki.remedies import IssuedBy
-
     if text is None:
         return SignerObservation(None, (unreadable(path, None),))
     try:

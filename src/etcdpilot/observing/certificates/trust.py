@@ -16,6 +16,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import GivenFiles
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.pki.certificate_parser import chain
 
 # Each kind of certificate, with the authorities that check it, and whose it is.
 CHECKED = (
@@ -118,8 +119,6 @@ def distinct(leaves: tuple[Side, ...], bundles: tuple[Side, ...]) -> Iterator[tu
 
 
 def accepts(authorities: bytes, leaf: bytes) -> bool:
-    from etcdpilot.pki.certificate_parser import chain
-
     try:
         return bool(chain(leaf, authorities))
     except SpecError:

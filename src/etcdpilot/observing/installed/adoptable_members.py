@@ -35,6 +35,7 @@ from etcdpilot.observing.installed.launches import ENGINES
 from etcdpilot.observing.installed.machine_files import user_name
 from etcdpilot.observing.installed.unmanaged import of_process
 from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.pki.certificate_parser import chain
 from etcdpilot.rendering.manifests import image_release
 
 LARGEST = 1 << 20
@@ -184,8 +185,6 @@ async def certificates_of(host: SshHost, member: InstalledMember) -> tuple[UsedC
 async def with_authority(host: SshHost, member: InstalledMember) -> InstalledMember:
     """If its clients need no certificates, no option names the CA of its server certificate. It is
     looked for in the usual places."""
-    from etcdpilot.pki.certificate_parser import chain
-
     server = member.options.get("cert-file", "")
     if not server or member.authority:
         return member

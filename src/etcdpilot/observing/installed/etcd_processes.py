@@ -7,14 +7,11 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.foreign.this_machine import ANCESTORS, ETCD_NAME, VARIABLES
 from etcdpilot.model.state.installed import MachineAccess
+from etcdpilot.model.state.observation import Process
 from etcdpilot.observing.installed.machine_files import absolute, text_of, text_or_nothing
-
-if TYPE_CHECKING:
-    from etcdpilot.model.state.observation import Process
 
 NO_MEMBER = frozenset({"gateway", "grpc-proxy", "--version", "-version", "--help", "-h"})
 SHELL = re.compile(r"(ba|da|a|k|z)?sh")
@@ -55,8 +52,6 @@ def read_process(machine: MachineAccess, pid: int) -> Process | None:
     _, *arguments = words_in(machine, f"{folder}/cmdline")
     if NO_MEMBER.intersection(arguments):
         return None
-    from etcdpilot.model.state.observation import Process
-
     variables = (x for x in words_in(machine, f"{folder}/environ") if re.match(VARIABLES, x))
     opened = machine.links(f"{folder}/fd")
     database = next((x for x in opened.values() if x.endswith("/member/snap/db")), "")

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.managers import MANIFEST, MANIFESTS, Kubeadm, Manager
@@ -308,7 +309,6 @@ def certificate_at(machine: MachineAccess, path: str) -> CertificateFacts | None
         data = machine.read(path)
     except OSError:
         return None
-    from etcdpilot.model.errors import SpecError
     from etcdpilot.pki.certificate_parser import read_certificate
 
     try:

@@ -13,6 +13,9 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
+from etcdpilot.observing.installed.etcd_processes import read_process
+from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
+from etcdpilot.observing.installed.unmanaged import of_process
 from etcdpilot.platforms.ownership import has_adopted_data
 from etcdpilot.rendering.certificate_files import certificate_files
 from etcdpilot.rendering.process_options import running_options
@@ -61,9 +64,6 @@ async def original_member(name: str, host: HostObservation, hosts: ClusterHosts)
     """Return the process that has its data, as after a start by hand, or else what its service
     would start. Raises ValueError."""
     from etcdpilot.hosts.foreign.remote_machine import read_from
-    from etcdpilot.observing.installed.etcd_processes import read_process
-    from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
-    from etcdpilot.observing.installed.unmanaged import of_process
 
     pids = {each.pid for each in host.etcds if each.pid and each.member_id == host.data.member_id}
     file = host.service.fragment

@@ -15,6 +15,7 @@ from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, uses_auto_tls
 from etcdpilot.etcd.transport.dialer import client_hello
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.files.permissions import trusted_users
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
@@ -56,8 +57,6 @@ def find_own_members() -> tuple[InstalledMember, ...]:
 
 def is_of_stranger(member: InstalledMember) -> bool:
     """Tell whether another user has started it by hand. It may only wait for a password."""
-    from etcdpilot.files.permissions import trusted_users
-
     if member.manager.can_start or member.process is None or member.user == "etcd":
         return False
     return member.process.uid not in trusted_users()

@@ -14,6 +14,7 @@ from etcdpilot.observing.installed.etcd_processes import SHELL, is_etcd, is_name
 from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
 from etcdpilot.observing.installed.machine_files import start_file, text_or_nothing
+from etcdpilot.observing.installed.wrappers import unwrap
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.observation import Process
@@ -91,8 +92,6 @@ def inner_launch(member: InstalledMember, outer: Launch) -> Launch | None:
         return outer
     if outer.runs_container:
         return outer if any(map(STARTS_ETCD.search, outer.words)) else None
-    from etcdpilot.observing.installed.wrappers import unwrap
-
     return unwrap(member.machine, outer, binary)
 
 

@@ -16,8 +16,11 @@ from etcdpilot.model.spec.other_managers import Unmanaged
 from etcdpilot.model.state.installed import InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process
 from etcdpilot.observing.installed.etcd_processes import options_of_process
+from etcdpilot.observing.installed.last_starts import last_start
+from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
 from etcdpilot.observing.installed.machine_files import absolute, text_or_nothing, user_name
 from etcdpilot.observing.installed.stray_data import DiskTraces, search_disks
+from etcdpilot.observing.installed.wrappers import unwrap
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,
@@ -96,9 +99,6 @@ def stopped_by_hand(machine: MachineAccess) -> list[InstalledMember]:
 
 def of_script(machine: MachineAccess, path: str, traces: DiskTraces) -> Iterator[InstalledMember]:
     """Yield the member that it leaves behind, if its log shows that the script was ever run."""
-    from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
-    from etcdpilot.observing.installed.wrappers import unwrap
-
     launch = unwrap(machine, Launch(("sh", path), {}, UNKNOWN))
     if launch is None or launch.runs_container:
         return
@@ -125,8 +125,6 @@ def of_script(machine: MachineAccess, path: str, traces: DiskTraces) -> Iterator
 
 def of_logs(machine: MachineAccess, traces: DiskTraces) -> Iterator[InstalledMember]:
     """Yield the members whose log names a data directory on this host, with the same owner."""
-    from etcdpilot.observing.installed.last_starts import last_start
-
     unclaimed = dict(traces.data)
     for path, uid in traces.logs[: MOST_LOGS if unclaimed else 0]:
         given, words = last_start(machine, LogSource(file=path))

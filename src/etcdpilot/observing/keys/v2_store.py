@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.v2 import v2_api
 from etcdpilot.etcd.v2.v2_store import V2Client
+from etcdpilot.hosts.data_directory.v2_store import HIDDEN, hidden_keys
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node, V2Store
@@ -41,7 +42,6 @@ class V2LoginNeeded(ClusterFailed):
 def hidden_on_hosts(wanted: ClusterSpec, hosts: ClusterHosts) -> HiddenKeys | None:
     async def search(name: str) -> frozenset[str] | None:
         from etcdpilot.drivers.registry import driver_of
-        from etcdpilot.hosts.data_directory.v2_store import HIDDEN, hidden_keys
 
         if name not in wanted.names:
             return None

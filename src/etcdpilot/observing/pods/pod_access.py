@@ -23,6 +23,8 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.own_machine import client_pair, is_web_url
 from etcdpilot.observing.pods.pod_settings import PodSettings, StoredValue, content_of
+from etcdpilot.pki.certificate_parser import read_certificate
+from etcdpilot.pki.checks import covers
 
 TRUE = ("true", "1", "t")
 
@@ -180,8 +182,6 @@ def client_of(
 
 
 def common_name(certificate: bytes) -> str:
-    from etcdpilot.pki.certificate_parser import read_certificate
-
     with suppress(SpecError):
         return read_certificate(certificate).common_name
     return ""
@@ -192,8 +192,6 @@ def issued_to_clients(
 ) -> Iterator[tuple[str, StoredValue, bytes, bytes]]:
     """Valid client certificates of this CA in the TLS Secrets of the namespace, each with its CN
     and its key. Kamaji keeps that of root in one that no member mounts."""
-    from etcdpilot.pki.certificate_parser import read_certificate
-
     api, namespace = pod.values.api, pod.values.namespace
     try:
         secrets = api.blocking(api.list(SECRET, namespace, fields="type=kubernetes.io/tls"))
@@ -218,9 +216,6 @@ def certified_name(pod: PodSettings, path: str, host: str) -> str:
 
 
 def name_in(certificate: bytes, host: str) -> str:
-    from etcdpilot.pki.certificate_parser import read_certificate
-    from etcdpilot.pki.checks import covers
-
     try:
         facts = read_certificate(certificate)
     except SpecError:

@@ -42,6 +42,8 @@ from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.pod_manager import Kubectl
 from etcdpilot.model.spec.pods import MEMBER_LABEL, PodsSpec, amount
 from etcdpilot.observing.pods.pod_groups import etcd_container, with_etcd, workload_of
+from etcdpilot.observing.starts.log_endings import NEXT_RUN, log_report, plain_lines
+from etcdpilot.observing.starts.log_excerpts import excerpt_of
 from etcdpilot.rendering.pods import voters_of
 
 BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
@@ -297,8 +299,6 @@ async def with_log(api: KubeApi, namespace: str, pod: PodReport, always: bool) -
     is_sound = pod.last_end is None and not always
     if is_sound or pod.condition not in (PodCondition.ENDED, PodCondition.RUNNING):
         return pod
-    from etcdpilot.observing.starts.log_endings import NEXT_RUN, log_report, plain_lines
-    from etcdpilot.observing.starts.log_excerpts import excerpt_of
 
     async def read(*, previous: bool) -> list[str] | Unknown:
         try:

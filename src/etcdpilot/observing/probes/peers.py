@@ -11,6 +11,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.peers import PeerListener, SigningCa
 from etcdpilot.observing.probes.ports import ask_peer, knock, unverifying_context
 from etcdpilot.observing.probes.served_certificates import chain_at
+from etcdpilot.pki.certificate_parser import read_certificates
 
 SECONDS = 3.0  # asked only after a fault, and a busy machine needs over a second for handshakes
 
@@ -35,8 +36,6 @@ async def peer_listener(url: str, own: TlsCredentials | None) -> PeerListener | 
 
 
 def signer_of(chain: Sequence[bytes]) -> SigningCa | None:
-    from etcdpilot.pki.certificate_parser import read_certificates
-
     try:
         found = read_certificates("".join(map(ssl.DER_cert_to_PEM_cert, chain)).encode())
     except SpecError:

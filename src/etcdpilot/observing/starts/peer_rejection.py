@@ -15,6 +15,8 @@ from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.observing.starts.causes import cause_in, words_of
 from etcdpilot.observing.starts.services import look_at_service
+from etcdpilot.pki.checks import CertificateContext, check_certificate
+from etcdpilot.pki.remedies import IssuedBy
 from etcdpilot.rendering.security import tls_options
 
 REJECTED = "rejected connection"
@@ -64,8 +66,6 @@ def wrong_with(
     now: datetime,
 ) -> Iterator[str]:
     from etcdpilot.pki.certificate_parser import chain, read_certificate
-    from etcdpilot.pki.checks import CertificateContext, check_certificate
-    from etcdpilot.pki.remedies import IssuedBy
 
     if certificate is None or authority is None:
         return

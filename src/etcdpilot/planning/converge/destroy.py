@@ -19,6 +19,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import FreeHosts, RenameData, Step, StopAndDisable, StopMembers
 from etcdpilot.planning.checks.adopted import is_untouched, not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+from etcdpilot.planning.checks.old_chart import takeover_refusals
 from etcdpilot.planning.checks.ownership import (
     shared_reason,
     unreachable_by_cause,
@@ -54,8 +55,6 @@ def destroy_plan(
     With `has_begun`, no member can be restarted any more. So an adopted one without etcdpilot's
     files is stopped and its data renamed, and it keeps its own files.
     """
-    from etcdpilot.planning.checks.old_chart import takeover_refusals
-
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     machines = [each for each in (*wanted.members, *wanted.former) if each.name in hosts]
     untouched = [each for each in machines if has_begun and is_untouched(wanted, hosts[each.name])]

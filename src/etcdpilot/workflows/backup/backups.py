@@ -22,6 +22,7 @@ from etcdpilot.backups.save import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source, other_leaders, statuses_of
 from etcdpilot.backups.v2_keys import v2_exporter
+from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.v2.v2_api import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
@@ -43,6 +44,9 @@ from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.observing.members.own_backups import compare_with_backups
+from etcdpilot.observing.restore_source import Terms
+from etcdpilot.releases.binaries import provide
+from etcdpilot.releases.local_binaries import HERE, require_exec_mount
 from etcdpilot.state.directory import StateFolder, root_without_file, state_home
 from etcdpilot.state.last_backup import add_mark, marks_of, note_backup, note_damage, note_marks
 from etcdpilot.state.places import DRILL
@@ -256,8 +260,6 @@ async def restore_as_test(
 
     `cluster`: the one that the snapshot belongs to, with its state directory, if that is known.
     """
-    from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
-    from etcdpilot.observing.restore_source import Terms
     from etcdpilot.workflows.backup.drill import drill_locally
 
     wanted, root = cluster or (None, None)
@@ -296,9 +298,6 @@ async def etcd_of(wanted: ClusterSpec | None) -> str | None:
         return None
     if wanted.abilities.runs_binaries_in_place:
         return f"{wanted.members[0].paths.bin}/etcd"
-    from etcdpilot.releases.binaries import provide
-    from etcdpilot.releases.local_binaries import HERE, require_exec_mount
-
     if platform.system() != "Linux":
         return None  # the binaries of the hosts do not run here
     if wanted.version.line < OLDEST_LINE and isinstance(wanted.source, Automatic):

@@ -11,6 +11,7 @@ from etcdpilot.model.state.retention import Retention
 from etcdpilot.model.units import plural
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.workflows.change.applied_retention import agreed_settings, cuts_of, recorded_file
+from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 MOST_NAMES = 50
@@ -45,7 +46,6 @@ async def with_deletions(cut: RetentionCut, context: ClusterContext) -> Retentio
     """List what the cluster file's retention deletes. A store that fails holds up no change."""
     # The stores bring the libraries for encryption and clouds, which most plans do not need.
     from etcdpilot.workflows.backup.prune import prune
-    from etcdpilot.workflows.context.backup_stores import stores_of
 
     wanted, root = context.wanted, context.state.root
     retention = Retention.of(wanted.backup)

@@ -15,6 +15,7 @@ from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
 from etcdpilot.state.records import CONTROLLER
 from etcdpilot.state.restores import begun
+from etcdpilot.workflows.change.lease_lock import LeaseLock
 from etcdpilot.workflows.context.cluster_context import (
     ClusterContext,
     LockedContext,
@@ -91,7 +92,6 @@ def platform_lock(
             return locked_cluster(context.connection, owner, context.clock, file, tell_on_stderr)
         case LockPlace.LEASE:
             from etcdpilot.state.secret_store import RecordSecret
-            from etcdpilot.workflows.change.lease_lock import LeaseLock
 
             store = context.state.store
             assert isinstance(store, RecordSecret)

@@ -34,6 +34,7 @@ from etcdpilot.model.state.generations import (
 from etcdpilot.model.state.retention import RETENTION_KEYS, Retention, with_retention_of
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
+from etcdpilot.planning.checks.applied_files import after_applying
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
@@ -192,7 +193,6 @@ def with_file(
     if applied is not None and applied.digest == digest_of(file):
         return applied
     from etcdpilot.clusterfile.settings import settings_of
-    from etcdpilot.planning.checks.applied_files import after_applying
 
     written = settings_of(file.text)
     settings = written if agreed is None else with_retention_of(written, agreed, RETENTION_KEYS)

@@ -7,11 +7,15 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.prompts import ask_in_own_thread
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
+from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
@@ -32,7 +36,7 @@ from etcdpilot.workflows.context.machines import note_newcomers
 
 if TYPE_CHECKING:
     from etcdpilot.applying.executor import StepExecutor
-    from etcdpilot.model.plans.events import Event, PlanBecameStale
+    from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import RecordedState
@@ -72,7 +76,6 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
     """
     from etcdpilot.applying.ca_signer import unlock
     from etcdpilot.applying.versions import fetch_programs
-    from etcdpilot.libs.prompts import ask_in_own_thread
 
     await ask_in_own_thread(lambda: unlock(agreed, context.wanted, context.state))
     await fetch_programs(agreed, context.wanted, context.hosts)
@@ -85,7 +88,6 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
     """
     from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
-    from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 
     if before.version is None or before.version.line >= REMOVED:
         return  # the step says how to set the file back
@@ -114,7 +116,6 @@ async def apply(
     recorded = load_records(context, agreed)
     await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
-    from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
     from etcdpilot.workflows.context.time_limit import TIME_LIMIT
 
     context.state.keep_assumed()
@@ -239,7 +240,6 @@ async def stop(context: ClusterContext) -> Plan:
 def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals
-    from etcdpilot.model.steps.steps import SaveSnapshot
     from etcdpilot.planning.commands.apply import plan as apply_plan
 
     full_plan = apply_plan(with_trusted_cas(context, inputs), context.waived)

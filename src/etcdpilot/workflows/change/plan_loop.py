@@ -24,6 +24,8 @@ from etcdpilot.workflows.change import open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.lost_members import require_lost
+from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
+from etcdpilot.workflows.change.room import with_room_to_join
 from etcdpilot.workflows.change.way_back import record_given_up
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
@@ -172,13 +174,10 @@ async def with_trial_checked(plan: Plan, context: ClusterContext) -> Plan:
 async def with_live_checks(plan: Plan, context: ClusterContext, change: Change) -> Plan:
     """Check the plan against the live cluster: for lost writes, disk space and peer connections."""
     from etcdpilot.workflows.change.gate import through_gate
-    from etcdpilot.workflows.change.room import with_room_to_join
 
     plan = await through_gate(plan, context, change.consent, change.effort)
     plan = await with_room_to_join(plan, context, change.rejoining)
     if context.installed:
-        from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
-
         plan = await with_peers_in_reach(plan, context, change.rejoining)
     return plan
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import KEY_IS_OUTSIDE
 from etcdpilot.model.state.membership import MemberState
@@ -21,7 +22,6 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, new_iden
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.spec.files import Files
     from etcdpilot.model.state.observation import Observation
 
@@ -48,7 +48,6 @@ async def look(
     default those of its scheduled backups. Without `recorded`, only the cluster's identity is
     loaded.
     """
-    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.members.cluster import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
     from etcdpilot.rendering.schedule import kept_schedules

@@ -18,6 +18,7 @@ from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.membership import membership
@@ -181,7 +182,6 @@ async def status_of_external_cluster(config: ClientConfig, name: str = "") -> St
 
 async def manager_shown_at(status: Status, connection: ClusterConnection) -> Manager | None:
     """Tell what manages this etcd, such as k3s, from the command line of a member that answers."""
-    from etcdpilot.model.spec.embedded_etcd import manager_shown_by
     from etcdpilot.observing.members.member_status import ANSWER_SECONDS
     from etcdpilot.observing.probes.metrics import read_arguments
     from etcdpilot.observing.probes.pages import context_of, page, read_page

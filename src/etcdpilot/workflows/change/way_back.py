@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.way_back import by_repair, by_restore, sides_to_go_back_to
+from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.state.given_up import close_given_up, note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun, last_restore
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
 async def record_given_up(context: LockedContext) -> None:
     """Write to the state which copies of the data the plan gives up, before its first step."""
     if context.given_up:
-        from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
-
         is_served = await serves_kubernetes(context.connection)
         copies = (
             replace(each, is_of_kubernetes=each.is_of_kubernetes or is_served)

@@ -32,6 +32,9 @@ from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.installed.adoptable_members import content_of, members_on, with_authority
 from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
+from etcdpilot.pki.authority import issue, load_authority
+from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certificates
+from etcdpilot.pki.keys import load_key, public_key_digest
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state import records
 from etcdpilot.state.directory import KeptPair, StateFolder
@@ -246,8 +249,6 @@ async def first_access(
 ) -> tuple[TlsCredentials | None, str]:
     """For `adopt`: how it connects, and the path of the CA key. With that key it is root, as
     etcdpilot will be later. `ca_key`: a file on this machine, or empty."""
-    from etcdpilot.pki.authority import issue, load_authority
-
     encrypted = [(host, member) for host, member in members if "cert-file" in member.options]
     if not encrypted:
         return None, ""
@@ -290,9 +291,6 @@ async def find_ca_key(
 def signing_pair(authorities: bytes, key: bytes) -> KeptPair | None:
     """The authority with its key. None if the key belongs to another one, or if there are several,
     which etcdpilot could not all keep trusting."""
-    from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certificates
-    from etcdpilot.pki.keys import load_key, public_key_digest
-
     found = read_certificates(authorities)
     try:
         public = public_key_digest(load_key(key).public_key())

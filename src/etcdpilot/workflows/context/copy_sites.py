@@ -17,7 +17,7 @@ from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retir
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, ClaimState
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, ClaimState, amount
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.records import FORMER_MACHINES, KEPT_DATA, LEFT
 from etcdpilot.workflows.context.machines import machines_in
@@ -130,7 +130,6 @@ async def claim_sites(context: ClusterContext) -> list[CopySite]:
     from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION, Claim
     from etcdpilot.drivers.pod_namespace import InNamespace
     from etcdpilot.kube.interface import CLAIM
-    from etcdpilot.model.spec.pods import amount
 
     wanted, sites = context.wanted, []
     own = InNamespace(wanted)

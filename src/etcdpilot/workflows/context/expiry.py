@@ -10,15 +10,14 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.reports.certificate_rows import CertificateReport, is_blocking
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
+from etcdpilot.observing.probes.served_certificates import port_at
 
 
 async def report_of_endpoints(
     connection: ClusterConnection, installed: Sequence[InstalledMember], name: str = ""
 ) -> CertificateReport:
     """Without the member list, and without the hosts."""
-    from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
-    from etcdpilot.observing.probes.served_certificates import port_at
-
     ports = [
         port
         for member, endpoint in connection.endpoints.items()

@@ -12,14 +12,13 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs import pem
+from etcdpilot.pki.certificate_parser import chain_or_nothing
 
 TRIAL_SECONDS = 1.5
 
 
 def common_credentials(of_hosts: Sequence[TlsCredentials]) -> TlsCredentials | None:
     """Take those that most hosts trust. The newest ones may be those of a stray host."""
-    from etcdpilot.pki.certificate_parser import chain_or_nothing
-
     cas = [each.ca for each in of_hosts if each.ca]
 
     def rank(own: TlsCredentials) -> tuple[bool, int, float]:
@@ -44,7 +43,6 @@ async def accepted_at(
 ) -> TlsCredentials:
     """Try its own client certificate: etcd trusts the CA that its file had at its start."""
     from etcdpilot.etcd.http_session import context_for, get
-    from etcdpilot.pki.certificate_parser import chain_or_nothing
 
     of_host, of_others = (replace(each, ca=own.ca + common.ca) for each in (own, common))
     if own.certificate == common.certificate:

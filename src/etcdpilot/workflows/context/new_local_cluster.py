@@ -6,7 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.clusterfile.local_cluster import begin, find_binary, find_ports
+from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.releases import NEWEST, is_suitable
 
 if TYPE_CHECKING:
     from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
@@ -18,9 +21,6 @@ def begin_local(
 ) -> str:
     """Write the cluster file of a new local cluster. Returns a description of its etcd, or nothing
     if another `up` has written the file at the same time."""
-    from etcdpilot.clusterfile.local_cluster import begin, find_binary, find_ports
-    from etcdpilot.clusterfile.write import LocalMember, local_file
-
     binary, ports = find_binary(cluster_options), find_ports(cluster_options)
     members = [
         LocalMember(
@@ -42,8 +42,6 @@ def begin_local(
 
 def about_binary(binary: LocalBinary) -> Iterator[Advice]:
     """Which etcd a new cluster runs; and what to do about one that can lose data."""
-    from etcdpilot.model.etcd.releases import NEWEST, is_suitable
-
     yield f"Using etcd {binary.version} {binary.source_text}"
     if not is_suitable(binary.version):
         yield (

@@ -33,6 +33,7 @@ from etcdpilot.observing.pods import pod_access
 from etcdpilot.observing.pods.old_charts import has_upgrade_hook
 from etcdpilot.observing.pods.pod_access import PodLogin
 from etcdpilot.observing.pods.pod_groups import PodGroup, find_group, workload_of
+from etcdpilot.observing.pods.pod_reports import evidence_of, reason_of
 from etcdpilot.observing.pods.pod_settings import NamespaceValues, PodSettings
 from etcdpilot.observing.pods.pod_volumes import (
     member_volumes,
@@ -40,6 +41,7 @@ from etcdpilot.observing.pods.pod_volumes import (
     short_lived_volume,
 )
 from etcdpilot.observing.pods.rollouts import rollout_of
+from etcdpilot.observing.probes.served_certificates import chain_at
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,8 +109,6 @@ async def self_signed_certificates(
     pods: Sequence[PodSettings], endpoints: Sequence[Endpoint]
 ) -> dict[str, bytes]:
     """Return what each pod shows. The API server vouches that the connection leads to it."""
-    from etcdpilot.observing.probes.served_certificates import chain_at
-
     chains = await asyncio.gather(*(chain_at(each, None, within=3.0) for each in endpoints))
     return {
         pod.name: ssl.DER_cert_to_PEM_cert(chain.value[0]).encode()
@@ -218,8 +218,6 @@ async def look_again(
     claimed: frozenset[str] = frozenset(),
 ) -> PodsEvidence:
     """The pods as they are now, for each look of `doctor`."""
-    from etcdpilot.observing.pods.pod_reports import evidence_of, reason_of
-
     try:
         group = await find_group(api, kubectl, name)
     except KubeFailed as error:

@@ -18,6 +18,8 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.own_machine import client_url, web_urls
+from etcdpilot.pki.certificate_parser import read_certificate
+from etcdpilot.pki.checks import covers
 
 # $1 a name or an address.
 LOCATE = (
@@ -87,9 +89,6 @@ def listener_among(own: list[str], member: InstalledMember) -> OwnListener:
 
 
 def is_certified(host: str, member: InstalledMember) -> bool:
-    from etcdpilot.pki.certificate_parser import read_certificate
-    from etcdpilot.pki.checks import covers
-
     try:
         return covers(read_certificate(member.machine.read(member.path("cert-file"))), host)
     except (OSError, SpecError):

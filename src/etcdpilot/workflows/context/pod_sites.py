@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.workflows.context.copy_sites import ON_VOLUME, CopySite, installed_sites, place_of
 
 if TYPE_CHECKING:
@@ -34,7 +35,6 @@ async def chart_shell(
 ) -> AsyncIterator[RunScript]:
     """Use the member's container if it runs and has a shell. Otherwise start a temporary pod."""
     from etcdpilot.drivers.chart_pods import ChartPods
-    from etcdpilot.model.errors import EtcdpilotError
     from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec
 
     pod = found.pods[at]

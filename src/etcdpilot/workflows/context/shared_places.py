@@ -5,7 +5,10 @@ import sys
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from etcdpilot.backups.bucket_shelf import BucketShelf
 from etcdpilot.backups.keyring import KEY_FILES, read_identities
+from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.store_urls import open_store
 from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.backups import StoreSpec
@@ -48,10 +51,6 @@ def records_of(wanted: ClusterSpec, root: Path) -> RecordVault:
 def shelf_at(place: StoreSpec, folder: str) -> StateShelf:
     if not place.is_remote:
         return DirectoryShelf(Path(unquote(urlsplit(place.store).path)), folder)
-    from etcdpilot.backups.bucket_shelf import BucketShelf
-    from etcdpilot.backups.object_store import ObjectStore
-    from etcdpilot.backups.store_urls import open_store
-
     store = open_store(place.store, dict(place.options))
     assert isinstance(store, ObjectStore)
     return BucketShelf.below(store, folder)

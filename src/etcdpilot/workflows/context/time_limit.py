@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.steps.step_facts import Trait
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -98,8 +99,6 @@ def may_pause(plan: Plan, done: int) -> bool:
     """Only when a member has restarted, joined or left. The steps before that, such as checks and
     snapshots, are repeated, so a run that stopped there would get no further. And not while a
     member is stopped for the plan, or something else that a later step resumes."""
-    from etcdpilot.model.steps.step_facts import Trait
-
     last, left = plan.steps[done - 1], plan.steps[done:]
     now = last.leaves.quorum
     if Trait.RESTARTS not in last.step.traits and now.voters == last.relies_on.quorum.voters:

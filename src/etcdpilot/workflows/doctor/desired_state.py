@@ -12,6 +12,10 @@ from etcdpilot.model.reports.evidence import DesiredState
 from etcdpilot.model.spec.users import AuthObservation
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.planning.commands.open_operations import operation_refusals
+from etcdpilot.state.journal import unfinished_step
+from etcdpilot.state.restores import last_restore
+from etcdpilot.state.runs import runs
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
@@ -29,12 +33,9 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.checks.data import missing_or_old_data
     from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
     from etcdpilot.planning.commands.apply import plan as apply_plan
-    from etcdpilot.planning.commands.open_operations import operation_refusals
     from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
     from etcdpilot.releases.local_binaries import has_own_directory
-    from etcdpilot.state.journal import unfinished_step
     from etcdpilot.state.restores import begun
-    from etcdpilot.state.runs import runs
     from etcdpilot.workflows.change.open_operations import binding_operations
 
     unfinished = unfinished_step(context.state)
@@ -91,7 +92,6 @@ async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDi
     cannot be asked either, as without a quorum, the result is None too.
     """
     from etcdpilot.observing.members.users import ask_whether_enabled, with_other_passwords
-    from etcdpilot.state.restores import last_restore
 
     wanted, users, connection = context.wanted, inputs.observed.users, context.connection
     if isinstance(users, Known):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import secrets
 from collections.abc import Awaitable, Collection, Iterable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -26,6 +27,7 @@ from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
+from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
@@ -47,17 +49,22 @@ from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
 from etcdpilot.observing.members.silent_members import without_waiting_again
+from etcdpilot.planning.commands.open_operations import refusal_by
+from etcdpilot.rendering.schedule import kept_schedules
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.runs import stopped_by_down
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_managed_starts
+from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.change.member_copies import MemberReader, is_in_doubt, with_copies
+from etcdpilot.workflows.change.outdated_copies import find_outdatedness
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
     answering_on_left_hosts,
     look_at_old_hosts,
 )
 from etcdpilot.workflows.context.machines import left_machines
+from etcdpilot.workflows.doctor.desired_state import compare_auth, desired_state
 from etcdpilot.workflows.doctor.past_data import (
     note_detached,
     past_of_cluster,
@@ -66,7 +73,6 @@ from etcdpilot.workflows.doctor.past_data import (
 from etcdpilot.workflows.doctor.running_change import running_change
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.port_access import PortAccess
@@ -203,8 +209,6 @@ async def diagnose_cluster(
     write and a scan of all keys. With `reads_volumes`, it may create pods to read the data of
     members in Kubernetes.
     """
-    from etcdpilot.planning.commands.open_operations import refusal_by
-
     if importing := context.state.read(IMPORTING):
         raise refusal_by(importing, context.wanted.name).error
     recent = recent_evidence(earlier)
@@ -235,20 +239,15 @@ async def observe_cluster(
 
     Return the evidence, and the same observation in the form that a planner takes.
     """
-    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.certificates.member_hosts import look_at_hosts
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.planning.checks.stopped import stopped_members
     from etcdpilot.platforms.member_files import all_files
-    from etcdpilot.rendering.schedule import kept_schedules
-    from etcdpilot.workflows.change.known_backups import known_backups
-    from etcdpilot.workflows.change.outdated_copies import find_outdatedness
     from etcdpilot.workflows.change.planning_input import (
         with_doubtful_data,
         with_provided,
         with_users_observed,
     )
-    from etcdpilot.workflows.doctor.desired_state import compare_auth, desired_state
     from etcdpilot.workflows.doctor.edited_starts import edited_starts
 
     # What the state directory and the cluster file say.
@@ -555,8 +554,6 @@ async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) 
 
     If no member answers reads, neither is tried.
     """
-    import secrets
-
     from etcdpilot.applying.health import PREFIX, write_proof
     from etcdpilot.observing.keys.contents import look_at_contents
 

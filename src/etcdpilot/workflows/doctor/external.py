@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
 from etcdpilot.diagnosing.cluster_state import metrics_of, standing, statuses_of
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
@@ -26,15 +27,18 @@ from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
+from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.installed.consumers import (
     files_here,
     files_on,
     is_here,
 )
+from etcdpilot.observing.installed.moved_nodes import moved_nodes
 from etcdpilot.observing.members.client_paths import admission_of
 from etcdpilot.observing.members.external import require_permission
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.observing.probes.served_certificates import ports_of
+from etcdpilot.observing.starts.memory_kills import memory_kills
 from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_installed_starts
 from etcdpilot.workflows.change.member_copies import is_in_doubt, with_copies
@@ -75,7 +79,6 @@ async def diagnose_external_cluster(
     write and a scan of all keys. With `probes_ports`, the hosts try each other's peer ports even if
     nothing points to a firewall.
     """
-    from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
     from etcdpilot.observing.installed.host_views import with_host_view
 
     recent = recent_evidence(earlier)
@@ -140,8 +143,6 @@ async def diagnose_external_cluster(
 
     # Further checks, most of them only if the evidence gives cause.
     if isinstance(evidence.manager, Kubeadm):
-        from etcdpilot.observing.installed.moved_nodes import moved_nodes
-
         evidence = replace(evidence, moved_nodes=await moved_nodes(installed))
     evidence = with_key_pairs_of_crashed(evidence, installed)
     failing_hosts = {
@@ -240,7 +241,6 @@ async def with_blocked_peer_ports(
     evidence: ClusterEvidence, installed: Sequence[InstalledMember]
 ) -> ClusterEvidence:
     """Let the hosts try each other's peer ports, and add findings for those that are blocked."""
-    from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
     from etcdpilot.workflows.doctor.firewalls import try_peer_ports
 
     blocked = blocked_peer_ports(await try_peer_ports(installed))
@@ -313,8 +313,6 @@ async def find_memory_kills(evidence: ClusterEvidence) -> tuple[MemoryKills, ...
     for member in evidence.installed:
         engine = member.engine or member.seen.container
         if engine and engine.unit and member.name not in stable:
-            from etcdpilot.observing.starts.memory_kills import memory_kills
-
             requests.append(memory_kills(member, engine))
     return tuple(filter(None, await asyncio.gather(*requests)))
 

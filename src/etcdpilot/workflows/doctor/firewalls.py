@@ -8,11 +8,13 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.probes.port_access import (
     QUICK_SECONDS,
@@ -190,9 +192,6 @@ def with_blocked_ports(health: Health, ports: Sequence[PortAccess]) -> Health:
 
     Its other checks may have passed only because they went through SSH.
     """
-    from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
-    from etcdpilot.model.reports.health import Proof
-
     proofs = (
         Proof(f"a connection to {each.where}", "", False, Remedy(each.what, each.remedy))
         for each in blocked_client_ports(ports)

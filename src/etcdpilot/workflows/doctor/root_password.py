@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from etcdpilot.diagnosing.members.by_hand import OneStart, new_root_password
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
@@ -19,6 +20,7 @@ from etcdpilot.state.users import password_record
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
 
 def password_recovery(*, may_interrupt: bool) -> Change:
@@ -45,8 +47,6 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
 
     etcdpilot cannot set it there. See `password_refusal` for the cases.
     """
-    from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-
     diagnosis = await diagnose_external_cluster(config)
     return password_refusal(diagnosis.evidence)
 
@@ -57,8 +57,6 @@ def password_refusal(evidence: ClusterEvidence) -> EtcdpilotError:
     It says so if no member answers, authentication is off, or the members run in pods. Otherwise it
     has the manual steps for one running member, preferably one whose host was read.
     """
-    from etcdpilot.diagnosing.members.by_hand import OneStart, new_root_password
-
     running = [each for each in evidence.members if each.answers or each.denied]
     if not running:
         return ClusterFailed(

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.locks import RunningChange
+from etcdpilot.state.runs import runs
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.runs import RecordedRun
@@ -24,8 +25,6 @@ def running_change(state: StateFolder, since: datetime) -> RunningChange | None:
     run = None
     with suppress(OSError):
         if (state.root / "runs").is_dir():
-            from etcdpilot.state.runs import runs
-
             run = next(runs(state.root, 1), None)
     if run is not None and (run.running or has_succeeded_since(run, since)):
         return change_of(run, since)

@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.cluster_state import standings_of_voters
 from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
@@ -323,8 +324,6 @@ def with_explained_silence(status: Status, diagnosis: Diagnosis) -> Status:
 
     To `status` alone, a mute client port suggests a missing leader.
     """
-    from etcdpilot.diagnosing.cluster_state import standings_of_voters
-
     voters, rows = standings_of_voters(diagnosis.evidence), []
     for row in status.members:
         state = voters.get(row.name, Standing.NO_LEADER)

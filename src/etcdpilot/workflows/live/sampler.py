@@ -16,8 +16,10 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.observing.members.member_status import cause_of, outcome, own_status, read_a_key
+from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.probes.metrics import read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, read_page
+from etcdpilot.observing.recorded_state import remember_identity
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -71,9 +73,6 @@ async def take_sample(connection: ClusterConnection) -> TopSample:
 
 async def with_status(sample: TopSample, context: ClusterContext) -> TopSample:
     """The states of the members, unless all have answered for themselves."""
-    from etcdpilot.observing.members.status import look_at_status
-    from etcdpilot.observing.recorded_state import remember_identity
-
     roster, connection = context.wanted.roster, context.connection
     reading = {
         each.name

@@ -3,9 +3,12 @@ name, or by its ID as etcdctl shows it."""
 
 from dataclasses import replace
 
+from etcdpilot.diagnosing.members.peer_urls import outdated_peer_urls, real_peer_url
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, unknown_member
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.judged_advice import judged_advice
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -15,8 +18,10 @@ from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.observing.installed.host_views import with_host_view
 from etcdpilot.planning.checks.printed_steps import cluster_of
 from etcdpilot.planning.commands import external_members as planning
+from etcdpilot.workflows.change.peer_reach import has_own_network, try_connection
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.members.embedded_removal import with_restart_check
@@ -126,8 +131,6 @@ def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
 
 async def joinable(plan: Plan, context: ClusterContext) -> Plan:
     """Refused if the member list has an outdated peer URL: the new member would look there."""
-    from etcdpilot.diagnosing.members.peer_urls import outdated_peer_urls
-    from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.observing.members.evidence import look_at_members
 
     if plan.refusals or not any(isinstance(each.step, AddLearner) for each in plan.steps):
@@ -183,8 +186,6 @@ async def move(context: ClusterContext, name: str, host: str) -> Plan:
 
 async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) -> bool:
     """Whether these URLs only correct an outdated entry of the member list."""
-    from etcdpilot.diagnosing.members.peer_urls import real_peer_url
-    from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.observing.members.evidence import look_at_members
 
     evidence = await look_at_members(context.connection, effort=Effort.NONE)
@@ -197,10 +198,6 @@ async def host_serves(urls: tuple[str, ...], name: str, context: ClusterContext)
 
     That is no proof for https, because its certificate may lack the address.
     """
-    from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
-    from etcdpilot.observing.installed.host_views import with_host_view
-    from etcdpilot.workflows.change.peer_reach import has_own_network, try_connection
-
     members = [each for each in context.installed if each.name == name]
     if len(members) != 1 or has_own_network(members[0]):
         return False

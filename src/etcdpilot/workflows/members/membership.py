@@ -7,6 +7,7 @@ import dataclasses
 from functools import partial
 
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
+from etcdpilot.clusterfile.local_cluster import free_ports
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
@@ -31,6 +32,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedCo
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members import external_members
+from etcdpilot.workflows.members.migrate import next_name
 
 
 def add(
@@ -77,8 +79,6 @@ def with_member(
         return file.text
     entry: dict[str, str | int | tuple[str, ...]] = {"name": name}
     if file.wanted.abilities.picks_ports:
-        from etcdpilot.clusterfile.local_cluster import free_ports
-
         free = (port for port in free_ports("127.0.0.1") if port not in (client_port, peer_port))
         client_port = client_port or next(free)
         peer_port = peer_port or next(free)
@@ -339,8 +339,6 @@ def is_address_or_domain(text: str) -> bool:
 def name_on(place: str, wanted: ClusterSpec) -> str:
     """The name of the member on this host, which an interrupted run may have added; else the next
     free one."""
-    from etcdpilot.workflows.members.migrate import next_name
-
     host, _ = host_and_port(place)
     there = (member.name for member in wanted.members if member.host == host)
     return next(there, None) or next_name(wanted.names)

@@ -21,6 +21,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.planning.checks.versions import LEAVE_FROM, releases_on_the_way
 from etcdpilot.planning.commands.v2_store import V2Terms
+from etcdpilot.releases.automatic import find_release
 from etcdpilot.releases.local_binaries import HERE, has_own_directory, named
 from etcdpilot.releases.shelf import Shelf
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
@@ -154,8 +155,6 @@ def would_lose_v2(wanted: ClusterSpec, target: Version) -> bool:
 def find_directory(wanted: ClusterSpec, version: Version) -> str:
     """Find or download a release for the members on this machine. Raises SpecError if a user has
     chosen their etcd."""
-    from etcdpilot.releases.automatic import find_release
-
     if has_own_directory(wanted):
         assert isinstance(wanted.source, Directory)
         raise SpecError(

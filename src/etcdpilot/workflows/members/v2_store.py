@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.backups.export_lines import Pair, read_line
 from etcdpilot.clusterfile.edit import remove_option, set_option
 from etcdpilot.files.user_files import opened, read_lines
+from etcdpilot.hosts.data_directory.v2_store import is_in_wal
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Content
 from etcdpilot.model.inputs import EXPORT_LINE
@@ -112,7 +113,6 @@ async def turn_off(file: CurrentFile) -> str:
 
 async def forget_entries(context: ClusterContext) -> Plan:
     from etcdpilot.applying.v2_data import v2_data_of
-    from etcdpilot.hosts.data_directory.v2_store import is_in_wal
 
     inputs = await look(context, record_identity(context))
     names = []

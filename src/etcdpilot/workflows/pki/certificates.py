@@ -12,8 +12,12 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.probes.served_certificates import ports_of_cluster
 from etcdpilot.observing.recorded_state import operator, remember
+from etcdpilot.planning.checks.certificates import authority_names
+from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
@@ -46,7 +50,6 @@ async def report(
         from etcdpilot.observing.certificates.external_certificates import (
             look_at_external_certificates,
         )
-        from etcdpilot.observing.probes.served_certificates import ports_of_cluster
 
         ports, own = tuple(ports_of_cluster(wanted, connection)), connection.credentials
         now = context.clock.now()
@@ -152,7 +155,6 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
     """Issue a certificate for a client."""
     from etcdpilot.applying import clients
     from etcdpilot.applying.certificates import make_missing
-    from etcdpilot.planning.checks.certificates import authority_names
     from etcdpilot.workflows.pki.deliveries import changing_clients, write_journal
 
     wanted, clock = chosen.wanted, SystemClock()
@@ -177,7 +179,6 @@ class Renewed:
 
 def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
     """Issue all leaves again, without restarts."""
-    from etcdpilot.state.clients import issued_clients
     from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
 
     before: list[IssuedClient] = []
@@ -200,8 +201,6 @@ def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
 
 async def left_out_hosts(context: ClusterContext) -> LeftUnhealthy | None:
     """Report the members that a renewal of all certificates has not reached."""
-    from etcdpilot.model.steps.steps import WriteFiles
-
     renewed = (step.certified for step in context.done if isinstance(step, WriteFiles))
     absent = tuple(sorted(context.wanted.names.difference(*renewed)))
     if not absent or not context.wanted.issues_certificates:

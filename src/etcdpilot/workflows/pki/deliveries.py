@@ -20,6 +20,8 @@ from etcdpilot.state.clients import forget_clients, issued_clients, note_clients
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.journal import Journal
 from etcdpilot.state.lock import locked, user
+from etcdpilot.state.upkeep import TASKS, end_problems
+from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -122,8 +124,6 @@ def watched_labels(state: StateFolder) -> set[str]:
 
 def end_problems_of(labels: set[str], state: StateFolder) -> None:
     """End the open problems of certificates that no client uses any more."""
-    from etcdpilot.state.upkeep import TASKS, end_problems
-
     endings = tuple(f" {ISSUED} {label}" for label in labels)
     keys = (each.key for each in state.read(TASKS).open_problems)
     end_problems(state, [key for key in keys if key.endswith(endings)])
@@ -140,8 +140,6 @@ async def back_up_clients(wanted: ClusterSpec, state: LockedState) -> None:
     """Renew the copy of the state in the backups. A machine that takes over during a rotation must
     know which clients have followed."""
     if wanted.backup is not None and wanted.backup.recovery_key:
-        from etcdpilot.workflows.change.state_in_backups import renew_state_copy
-
         await renew_state_copy(wanted, state)
 
 

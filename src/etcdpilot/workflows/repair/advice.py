@@ -7,9 +7,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.cluster_state import members_of, standing
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, SpecError
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import (
     REPAIR,
     ManualTask,
@@ -69,7 +71,6 @@ def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
 
     That change holds the lock, so no repair is offered. Return None if there is no such change.
     """
-    from etcdpilot.diagnosing.cluster_state import members_of, standing
     from etcdpilot.diagnosing.members.running_change import WAIT, during, other_faults
 
     change, evidence = diagnosis.change, diagnosis.evidence
@@ -153,7 +154,6 @@ async def step_after(
     if the command `needs_start`. A short status comes first, so that a healthy cluster costs no
     diagnosis.
     """
-    from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.workflows.change.status import status_of_cluster
     from etcdpilot.workflows.context.cluster_context import open_cluster
     from etcdpilot.workflows.context.cluster_file import read_file

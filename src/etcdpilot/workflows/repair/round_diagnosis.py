@@ -12,6 +12,7 @@ from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform, without_ca_key
@@ -25,8 +26,6 @@ async def diagnose_foreign(
 
     If its database is full and all voters are up, also measure what a compaction would free.
     """
-    from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-
     diagnosis = await diagnose_external_cluster(
         cluster.config, cluster.name, effort=effort, probes_ports=True, is_for_repair=True
     )

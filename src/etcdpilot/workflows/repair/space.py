@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.database.data import active_alarms, quota_of
+from etcdpilot.diagnosing.printed_steps import with_judged_steps
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
@@ -31,6 +32,7 @@ from etcdpilot.model.reports.room import (
     way_to_fewer_keys,
 )
 from etcdpilot.model.units import size
+from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.workflows.repair.guesses import question_about_guess
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import FULL
@@ -119,7 +121,6 @@ async def evidence_with_forecast(
     the space in use is near the quota; otherwise a defragmentation is enough.
     """
     from etcdpilot.observing.keys.compaction import estimate_compaction
-    from etcdpilot.observing.keys.key_history import oldest_revision
 
     made = [repair.command for *_, repair in run.attempts.made]
     tried = frozenset(each for each in Compaction if COMMANDS[each] in made)
@@ -163,7 +164,6 @@ def with_usage(
 
     If no compaction helps, advise what does.
     """
-    from etcdpilot.diagnosing.printed_steps import with_judged_steps
     from etcdpilot.diagnosing.quota import way_to_larger_quota
 
     forecast, fullest = evidence.space, fullest_member(evidence)

@@ -13,6 +13,7 @@ from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backups import DAILY, plain_schedule
+from etcdpilot.planning.commands.maintenance import default_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import JobKind, unit_name
@@ -150,8 +151,6 @@ def backup_job(chosen: SelectedCluster, schedule: str) -> Job:
 
 
 def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
-    from etcdpilot.planning.commands.maintenance import default_schedule
-
     schedule = schedule or default_schedule(chosen.wanted)
     job = job_for(chosen, JobKind.UPKEEP, ("upkeep", "run"), schedule)
     notify = chosen.wanted.upkeep.notify if chosen.wanted.upkeep else None

@@ -4,9 +4,11 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
+from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import PROVIDERS, provider_of
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.workflows.context.backup_stores import stores_of
 
 STORE_VARIABLES = tuple(
     name for each in PROVIDERS.values() for name in (*each.secrets, *each.settings)
@@ -35,9 +37,6 @@ def store_variables(wanted: ClusterSpec, environment: Mapping[str, str]) -> dict
 
 async def require_store_credentials(wanted: ClusterSpec, root: Path) -> None:
     """SpecError if there are no keys, and no role gives any."""
-    from etcdpilot.backups.object_store import ObjectStore
-    from etcdpilot.workflows.context.backup_stores import stores_of
-
     for store in stores_of(wanted, root):
         if isinstance(store, ObjectStore):
             await store.require_credentials()

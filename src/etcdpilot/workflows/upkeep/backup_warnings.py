@@ -9,6 +9,7 @@ from etcdpilot.backups.catalogue import StoredBackups, backups
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.spared import mark_spared, read_spared
+from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
@@ -19,6 +20,7 @@ from etcdpilot.model.reports.maintenance import Task, Trouble
 from etcdpilot.model.spec.backups import FullerBackup
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import plural
+from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.planning.commands.maintenance import DAILY, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FULLER_BACKUPS
@@ -44,9 +46,6 @@ async def store_warnings(
 
 async def is_put_back(new: Manifest, fuller: FullerBackup, store: SnapshotStore) -> bool:
     """Tell whether the new backup has each key of the spared one. Their number proves nothing."""
-    from etcdpilot.backups.verification import snapshot_named
-    from etcdpilot.observing.keys.key_counts import count_differences
-
     if fuller.is_accepted or new.keys < fuller.keys:
         return False
     with suppress(EtcdpilotError, OSError):  # such as a key that this machine does not have

@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.verification import judge, snapshot_named
 from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
 from etcdpilot.files.growing_logs import trim_log
 from etcdpilot.libs.snapshot.values import Expected
@@ -41,6 +43,7 @@ from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 from etcdpilot.workflows.doctor.past_data import note_losses
+from etcdpilot.workflows.upkeep.backup_warnings import store_warnings, unfinished_work
 from etcdpilot.workflows.upkeep.expiry import renew_certificates
 from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
@@ -143,7 +146,6 @@ def done(task: Task, text: Advice) -> TaskResult:
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backup.backups import note_verified, save
     from etcdpilot.workflows.backup.prune import prune_both, with_room
-    from etcdpilot.workflows.upkeep.backup_warnings import store_warnings, unfinished_work
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
@@ -198,7 +200,6 @@ def has_open_error(task: Task, cluster: MaintainedCluster) -> bool:
 
 async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     """Verify the stores, and then restore the newest data into a temporary cluster."""
-    from etcdpilot.backups.verification import judge
     from etcdpilot.workflows.backup.store_checks import StoreCheck
 
     store, examine = store_of(cluster.wanted, cluster.root), partial(judge, expected=Expected())
@@ -220,10 +221,8 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
 
 async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     from etcdpilot.backups.catalogue import backups, mark_proved
-    from etcdpilot.backups.interface import StoreFailed
     from etcdpilot.backups.stream.moments import locate
     from etcdpilot.backups.stream.point_in_time import rebuilt
-    from etcdpilot.backups.verification import snapshot_named
     from etcdpilot.workflows.backup.backups import restore_as_test
     from etcdpilot.workflows.context.recorded_changes import chains_in
 

@@ -44,6 +44,7 @@ from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Orig
 from etcdpilot.workflows.context.cluster_context import open_cluster, with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.members.membership import assume_replacement
+from etcdpilot.workflows.pki import certificates
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
@@ -204,7 +205,6 @@ def change_for(change: AutomaticChange) -> Change:
 
 def change_of_action(change: AutomaticChange) -> Change:
     from etcdpilot.workflows.members import space
-    from etcdpilot.workflows.pki import certificates
 
     match change.action:
         case Action.CERTIFICATES:

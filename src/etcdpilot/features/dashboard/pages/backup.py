@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
+from etcdpilot.backups.verification import snapshot_named
+from etcdpilot.console.recovery.backup_stores import opened_snapshot
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.api.txn import Get
 from etcdpilot.features.dashboard.actions import DashboardAction
@@ -28,6 +30,7 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.libs.prefixes import PrefixSize, PrefixTree
+from etcdpilot.libs.snapshot.mvcc import live_keys
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.reports.room import prefix_name
@@ -65,8 +68,6 @@ async def backup_page(visit: Visit) -> Page:
     cluster, name = visit.cluster, visit.text("name")
 
     async def find_out(client: CoreClient | None = None) -> BackupChanges:
-        from etcdpilot.backups.verification import snapshot_named
-
         async with snapshot_named(name, cluster.store(), cluster.name) as snapshot:
             return await compare(snapshot, client)
 
@@ -234,9 +235,6 @@ def arranged(
 
 def contents_of(snapshot: BackupInput) -> tuple[dict[bytes, tuple[int, int]], list[PrefixSize]]:
     """The revision and a hash of the value of each key, and the largest prefixes."""
-    from etcdpilot.console.recovery.backup_stores import opened_snapshot
-    from etcdpilot.libs.snapshot.mvcc import live_keys
-
     kept, sizes, tree = {}, {}, PrefixTree()
     with opened_snapshot(snapshot) as database:
         for kv in (kv for kv in live_keys(database) if kv.key):

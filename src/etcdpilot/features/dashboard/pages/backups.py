@@ -33,6 +33,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
 from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:
     from etcdpilot.backups.stream.chains import Chain
@@ -138,8 +139,6 @@ async def recorded_chains(visit: Visit) -> list[Chain] | EtcdpilotError | None:
     cluster = visit.cluster
 
     async def find_out() -> list[Chain]:
-        from etcdpilot.workflows.context.recorded_changes import chains_in
-
         with store_patience(waits=False):
             _, chains = await chains_in(cluster.store(), cluster.name, cluster.root).own()
         return chains
