@@ -139,19 +139,27 @@ class Attempts:
 
     made: list[tuple[Picture, frozenset[str], Repair]] = field(default_factory=list)
     beside_quorum: list[Move] = field(default_factory=list)
-    was_refused_with_quorum: bool = False  # of the last attempt
+    may_forget_last: bool = False
+    has_forgotten_cure: bool = False
 
     def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
         """Record that a repair was tried in the platform's present state.
 
-        `has_run` is False if it was refused. An attempt that was refused beside a quorum is
-        forgotten if the next one finds that quorum gone, so that it can be tried again.
+        `has_run` is False if it was refused. An attempt beside a quorum is forgotten if the next
+        one finds that quorum gone, so that it can be tried again once the quorum is back. Only one
+        that has run is forgotten, because it may have cost the quorum itself.
         """
-        if self.was_refused_with_quorum and not platform.picture.has_quorum:
-            self.made.pop()  # the quorum was lost meanwhile: try it again once that is back
-        self.was_refused_with_quorum = platform.picture.has_quorum and not has_run
+        has_quorum = platform.picture.has_quorum
+        if self.may_forget_last and not has_quorum:
+            *_, last = self.made.pop()
+            if self.beside_quorum[-1:] == [last.move]:
+                self.beside_quorum.pop()
+                self.has_forgotten_cure = True
+        is_cure = has_run and has_quorum and repair.means is Means.PLAN
+        was_refused = has_quorum and not has_run
+        self.may_forget_last = was_refused or (is_cure and not self.has_forgotten_cure)
         self.made.append((platform.picture, faults_of(platform), repair))
-        if has_run and platform.picture.has_quorum and repair.means is Means.PLAN:
+        if is_cure:
             self.beside_quorum.append(repair.move)
 
     def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:

@@ -270,6 +270,16 @@ def test_a_cure_counts_as_tried_only_if_it_could_have_helped(seen_as, repair, er
     assert not run.attempts.has_tried(platform, RECOVER)
 
 
+def test_a_cure_during_which_the_quorum_was_lost_gets_one_more_try():
+    attempts, serving = Attempts(), WillingPlatform(picture())
+    outage = WillingPlatform(picture("DOWN SOUND", "DOWN SOUND"))
+    for treated in (set(), {"m2"}):
+        attempts.note(serving, REJOIN)
+        attempts.note(outage, RECOVER)
+        assert attempts.treated(Cure.REJOIN) == treated
+        assert attempts.has_tried(serving, REJOIN) is bool(treated)
+
+
 @cases(
     "step, settled_at, is_made",
     {

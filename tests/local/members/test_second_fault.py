@@ -1,0 +1,42 @@
+"""One `repair` also finishes a rejoin during which another voter crashes."""
+
+import shutil
+
+import pytest
+
+from etcdpilot.testing.local_cluster import LocalCluster
+from lab.support.etcd_versions import usual_etcd
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+
+pytestmark = pytest.mark.local
+
+# Kills the process VICTIM when the request AFTER has succeeded for the first time.
+PROGRAM = """
+import os
+from etcdpilot.etcd.api.cluster import Cluster
+request = getattr(Cluster, os.environ["AFTER"])
+async def with_crash(*arguments, **options):
+    answer = await request(*arguments, **options)
+    if victim := os.environ.pop("VICTIM", None):
+        os.kill(int(victim), 9)
+    return answer
+setattr(Cluster, os.environ["AFTER"], with_crash)
+from etcdpilot.__main__ import run
+run()
+"""
+
+
+@pytest.mark.parametrize("after", ["remove", pytest.param("add_learner", marks=only_long)])
+def test_a_rejoin_goes_on_when_the_quorum_is_back(tmp_path, after):
+    with LocalCluster(etcd=usual_etcd(), directory=tmp_path, tls=False) as cluster:
+        folder = Folder.at(cluster.directory)
+        folder.run("kv", "put", "key", "kept")
+        cluster.kill("etcd-2")
+        shutil.rmtree(cluster.wanted.member("etcd-2").paths.data)
+        victim = str(folder.members()["etcd-1"])
+        repair = folder.begin_python("-c", PROGRAM, "repair", "--yes", AFTER=after, VICTIM=victim)
+        said = "".join(filter(None, repair.communicate(timeout=280)))
+        assert repair.returncode == 0 and "start etcd-1" in said, said
+        assert "3 of 3 voters" in folder.run("status").out
+        assert "kept" in folder.run("kv", "get", "key").out
