@@ -44,7 +44,7 @@ class SudoPassword:
             raise NoRootShell(f"The password {origin} {problem}.", correction)
         self.secret, self._origin, self._correction = secret, origin, correction
         self._accepted: set[str] = set()
-        self._rejected_on = ""
+        self._rejected_on, self._verdict = "", "has rejected"
         self._first_try = threading.Lock()
 
     @asynccontextmanager
@@ -58,7 +58,7 @@ class SudoPassword:
         try:
             if self._rejected_on:
                 raise NoRootShell(
-                    f"sudo on {self._rejected_on} has not accepted the password {self._origin}. "
+                    f"sudo on {self._rejected_on} {self._verdict} the password {self._origin}. "
                     "It is not tried again, so that no account gets locked.",
                     self._correction,
                 )
@@ -76,7 +76,7 @@ class SudoPassword:
         Unless a host has accepted it, this command tries it nowhere else.
         """
         if not self._accepted:
-            self._rejected_on = host
+            self._rejected_on, self._verdict = host, "has not accepted"
 
     def note_rejected(self, account: str, user: str, host: str, of_sudo: str) -> NoRootShell:
         """Remember that sudo has rejected the password, and return the error."""
