@@ -249,23 +249,13 @@ def test_a_wrong_peer_url_is_named_before_anything_is_touched(site: Site) -> Non
 
 
 @only_long
-@pytest.mark.parametrize("wrong", [(1, 2), *([(2,)] if LONG else [])], ids=len)
-def test_wrong_peer_urls_that_only_etcd_detects_are_named(
-    site: Site, wrong: tuple[int, ...]
+def test_without_certificates_all_wrong_peer_urls_are_named_before_anything_is_touched(
+    site: Site,
 ) -> None:
-    """Without certificates, etcdpilot cannot detect the error before etcd starts. If two of three
-    members have a wrong URL, the third one runs and waits for them."""
-    said = with_wrong_addresses(site.init().edit(("mode: mutual", "mode: off")), *wrong).apply(
-        code=6
-    )
-    for number in wrong:
-        assert f"etcd-{number}: its host does not have the address 10.77.0.9{number}:23" in said, (
-            said
-        )
-    assert (
-        f"waiting: {3 - len(wrong)} of 3 members ready — etcd-" in said
-        and "its host does not have the address" in said
-    ), said
+    said = with_wrong_addresses(site.init().edit(("mode: mutual", "mode: off")), 1, 2).apply(code=3)
+    for number in (1, 2):
+        assert f"etcd-{number}: Its host does not have the address 10.77.0.9{number}" in said, said
+    assert site.lab.hosts[0].show("etcd", "LoadState") == "not-found"
 
 
 @only_long

@@ -153,9 +153,10 @@ def test_a_host_whose_peer_port_is_closed_is_not_registered_and_joins_once_it_is
 @only_long
 def test_the_address_of_a_member_that_could_not_join_is_corrected_in_the_file(site: Site) -> None:
     wrong, right = site.lab.hosts[3].address, site.lab.hosts[4].address
+    assert site.run_and_kill("after:1", "member", "add", "etcd-3", wrong, "--yes").returncode
+    site.expire_locks()
     closed_port(site, 3, 2380)
-    said = site.run("member", "add", "etcd-3", wrong, "--yes", code=5).stderr
-    assert "The cluster file lists etcd-3" in said
+    assert f"at {wrong}, port 2380" in site.apply(code=3)
     site.edit((wrong, right)).apply()
     assert set(states(site).values()) == {"voting"} and len(states(site)) == 4
 

@@ -263,16 +263,16 @@ def test_a_container_on_a_small_volume_is_removed_only_once_it_has_room_to_rejoi
 
 
 @only_long
-def test_a_backup_in_an_empty_member_of_three_needs_a_choice_and_room(site):
+def test_a_backup_in_an_empty_member_of_three_needs_room_and_a_choice(site):
     site.compose(CLUSTER, *THREE)
     site.pilot("backup save saved.db")
     site.run("docker kill etcd1; docker rm -f etcd2 etcd3")
     site.run("mount -t tmpfs -o size=20m,uid=1001,mode=700 tmpfs etcd1")
     repair = "repair --data-dir etcd1 --backup saved.db --accept-data-loss --yes"
     try:
-        assert "leaves out etcd2 and etcd3" in site.pilot(repair, code=3).stdout
-        assert "add 111 MiB" in site.pilot(f"{repair} --rebuild", code=3).stderr
+        assert "add 111 MiB" in site.pilot(repair, code=3).stderr
         site.run("mount -o remount,size=131m etcd1")
+        assert "leaves out etcd2 and etcd3" in site.pilot(repair, code=3).stdout
         site.pilot(f"{repair} --rebuild")
         site.run("docker start etcd1")
         site.wait_for_keys("etcd1")

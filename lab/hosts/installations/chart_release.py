@@ -97,7 +97,9 @@ class ChartRelease:
     def require_upgradable(self) -> None:
         self.require_key()
         self.upgrade()
-        self.namespace.kubectl("rollout", "status", "statefulset/etcd")
+        rollout = f"kubectl -n {self.namespace.name} rollout status statefulset/etcd"
+        done = self.namespace.shell(f"{rollout} --timeout={PATIENCE:.0f}s", check=False)
+        assert done.returncode == 0, done.stderr + self.namespace.describe()
         self.require_key()
         assert self.etcdctl(0, "member", "list").count(", started,") == 3
 
