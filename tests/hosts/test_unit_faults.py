@@ -14,6 +14,7 @@ OLDEST = "3.4.23"  # it writes bare messages to the journal
 DROP_IN = "/etc/systemd/system/etcd.service.d/own.conf"
 CURED = (
     "TimeoutStartSec=5ms",
+    "PrivateNetwork=yes",
     "User=nobody-at-all",
     "LimitNOFILE=9",
     "ProtectSystem=strict",
@@ -25,7 +26,6 @@ CURED = (
     "InaccessiblePaths=/var/lib/etcd",
     "RestrictAddressFamilies=AF_UNIX",
     "SystemCallFilter=~@network-io",
-    "PrivateNetwork=yes",
     "ExecStartPre=/bin/false",
     "TimeoutStartSec=4\nType=forking",
     "[Unit]\nConditionPathExists=/srv/lost",
@@ -64,7 +64,7 @@ class Member:
         until(lambda: self.host.show("etcd", "ActiveState") == "active", 30)
 
 
-@pytest.mark.parametrize("mistakes", [CURED[:1], pytest.param(CURED[1:], marks=only_long)])
+@pytest.mark.parametrize("mistakes", [CURED[:2], pytest.param(CURED[2:], marks=only_long)])
 def test_a_directive_is_named_and_its_edit_cures_the_member(lab, tmp_path, mistakes):
     member = Member(lab, tmp_path)
     for lines in mistakes:

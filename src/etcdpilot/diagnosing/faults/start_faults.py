@@ -16,6 +16,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
     statuses_of,
 )
+from etcdpilot.diagnosing.faults.unit_edits import directives
 from etcdpilot.diagnosing.faults.unit_faults import (
     changed_since,
     files_at_fault,
@@ -353,10 +354,12 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
 def now_present(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
     """Name the address or host name that the log misses, if its host has that now.
 
-    At a boot, the network can come after etcd.
+    At a boot, the network can come after etcd. A unit with a network of its own never gets it.
     """
     examination, installed = member.examination, installed_as(member.location, evidence)
     subject = "".join(crash.values[:1])
+    if directives(examination, ["PrivateNetwork", "NetworkNamespacePath"]):
+        return ""
     if crash.entry == "foreign-address":
         address = subject.rpartition(":")[0].strip("[]")
         return f"the address {address}" if address in examination.addresses else ""
