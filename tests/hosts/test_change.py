@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from lab.hosts import Lab
+from lab.hosts.company_servers import own_firewalls
 from lab.hosts.installations.own_cluster import ETCDPILOT, Site
 from lab.hosts.network import node_of
 from lab.support.etcd_versions import all_versions
@@ -20,11 +22,12 @@ from tests.hosts.other_systems import make_unusual
 
 
 @pytest.fixture
-def site(five_hosts: Lab, tmp_path: Path) -> Site:
+def site(five_hosts: Lab, tmp_path: Path) -> Iterator[Site]:
     made = Site(five_hosts, tmp_path / "site")
     made.init(*(host.address for host in five_hosts.hosts[:3])).apply()
     made.ctl("put", "kept", "from the beginning")
-    return made
+    with own_firewalls(five_hosts):
+        yield made
 
 
 def states(site: Site) -> dict[str, str]:

@@ -39,4 +39,5 @@ def run_examples(section, folder, run, before=None, variables=None):
             print(failures[-1])  # a later preparation may fail because of it
         if target:
             (folder / target).write_text(output)
-    assert not failures and not waiting
+    assert not failures, "\n".join(failures)
+    assert not waiting
