@@ -80,8 +80,11 @@ async def closed_directories(
     """Return the directories that the service could not enter, as after `mkdir` with umask 027.
 
     A group or an ACL may open one. So if the user exists, the service is tried on those that the
-    modes select. The trial would create a missing user, who has no such access anyway.
+    modes select. The trial would create a missing user, who has no such access anyway. Where root
+    runs etcd already, the trial before its restart names the files, and their owner as the cure.
     """
+    if said["unit"] and member.service.user == "root":
+        return ()
     suspects = sorted(set(said["closed"]))
     if not said["user"]:
         has_groups = any("Group" in key for key, _ in member.service.settings)
