@@ -20,8 +20,7 @@ def test_a_restore_copies_the_deleted_files_of_a_service(three_hosts, tmp_path):
 
     said = site.run("restore", "latest", "--yes-i-mean", site.name, timeout=400).stdout
 
-    rescued = host.root / re.search(r"etcd-0: /(\S+-rescued)", said)[1]
-    site.run("kv", "undo", "later", "--backup", str(rescued), "--only-missing", "--yes")
+    site.run("undo", re.search(r"etcdpilot undo (\w+)", said)[1], "--only-missing", "--yes")
     assert "only-in-deleted-files" in site.ctl("get", "later")
 
 

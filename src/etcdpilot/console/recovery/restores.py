@@ -34,8 +34,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 RESCUE_GAP = (
-    f"Deleted files are only in the copies named *{RESCUED}. Use the last one. "
-    "Writes between that copy and the stop were not kept."
+    "The deleted files were copied. Writes between the last copy and the stop were not kept."
 )
 
 LOST = click.option(
