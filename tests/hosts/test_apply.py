@@ -243,8 +243,7 @@ def with_wrong_addresses(site: Site, *which: int) -> Site:
 def test_a_wrong_peer_url_is_named_before_anything_is_touched(site: Site) -> None:
     said = with_wrong_addresses(site.init(), 2).apply(code=3)
     address = site.lab.hosts[2].address
-    told = f"The connections of etcd-2 to its peers come from {address}, which its certificate does not cover. [I13]"
-    assert said.count(told) == 1, said
+    assert f"`address: {address}`" in said and "HOST-014" in said and "I13" not in said, said
     assert site.lab.hosts[0].show("etcd", "LoadState") == "not-found"
 
 

@@ -7,7 +7,7 @@ from etcdpilot.diagnosing.client_side.routes import refused_forwarding
 from etcdpilot.diagnosing.wording.firewall_advice import opening
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import UNFIT_DIRECTORY
+from etcdpilot.model.code_names import FOREIGN_ADDRESS, UNFIT_DIRECTORY
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.host_checks import HERE, Firewall, HostConditions, Link
 from etcdpilot.model.reports.routes import NeededTunnel
@@ -110,7 +110,7 @@ def foreign_address(host: HostConditions) -> Iterator[Finding]:
     missing = tuple(str(each) for each in wanted if each not in own and not each.is_link_local)
     if own and missing:
         yield Finding.error(
-            "HOST-014",
+            FOREIGN_ADDRESS,
             host.name,
             f"Its host does not have the address {listed(missing)}, so etcd cannot listen there.",
             "Behind NAT, the public address is on no interface.",

@@ -6,7 +6,6 @@ members connect in only one direction, although all health checks succeed.
 
 from collections.abc import Iterator
 
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -24,8 +23,9 @@ def source_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"The connections of {member.name} to its peers come from {missing}, which its certificate does not cover.",
                 "Its peers would reject these connections. Nothing was changed.",
-                remedy(inputs.wanted, missing) + if_behind_nat(member, missing),
+                remedy(inputs.wanted, missing),
                 "I13",
+                members=(member.name,),
             )
 
 
@@ -80,13 +80,6 @@ def named(
         if pair.owner == member.name and pair.purpose is Purpose.PEER and pair.facts is not None:
             return pair.facts.dns_names, pair.facts.ip_addresses
     return (), ()
-
-
-def if_behind_nat(member: MemberSpec, source: str) -> str:
-    """Return a hint to set `address` for a host behind NAT, if the member listens on `host`."""
-    if MemberUrl.parse(member.listen_peer_urls[0]).host != member.host:
-        return ""
-    return f" If its host is behind NAT, and does not have {member.host}, set `address` to {source} instead."
 
 
 def remedy(wanted: ClusterSpec, missing: str) -> str:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.new_hosts import preconditions
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.code_names import NEEDED_HOST_UNREACHABLE
+from etcdpilot.model.code_names import FOREIGN_ADDRESS, NEEDED_HOST_UNREACHABLE
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.finding_groups import folded, merged
@@ -96,7 +96,7 @@ async def with_preconditions(plan: Plan, context: ClusterContext) -> Plan:
         peers = [each for each in voting if each.name not in joining]
         findings += (await check_preconditions(new, peers, context, of_new)).findings
 
-    refusals, warnings = list(plan.refusals), list(plan.warnings)
+    refusals, warnings = without_consequences(plan.refusals, findings), list(plan.warnings)
     for group in folded(findings):
         refusal = as_refusal(group.alike, joining)
         if group.alike[0].severity.is_bad:
@@ -104,6 +104,12 @@ async def with_preconditions(plan: Plan, context: ClusterContext) -> Plan:
         else:
             warnings.append(Remedy(f"{refusal.what} {refusal.why}", refusal.remedy))
     return replace(plan, refusals=tuple(refusals), warnings=tuple(warnings))
+
+
+def without_consequences(refusals: Sequence[Refusal], findings: Sequence[Finding]) -> list[Refusal]:
+    """Leave out that a certificate lacks a member's real address, if its own one is wrong."""
+    misplaced = {(each.where,) for each in findings if each.rule == FOREIGN_ADDRESS}
+    return [each for each in refusals if not (each.code == "I13" and each.members in misplaced)]
 
 
 def joining_members(plan: Plan, context: ClusterContext) -> set[str]:

@@ -23,7 +23,11 @@ from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
 from etcdpilot.workflows.change.operations import plan_from_inputs
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
-from etcdpilot.workflows.change.preconditions import CheckedHosts, check_preconditions
+from etcdpilot.workflows.change.preconditions import (
+    CheckedHosts,
+    check_preconditions,
+    without_consequences,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost
@@ -62,7 +66,8 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     between = [link for link in checked.links if link.source != HERE]
     links = tuple(await asyncio.gather(*(timed(x, measured[x.source], context) for x in between)))
 
-    obstacles = [*map(refusal_finding, {x.what: x for x in refusals}.values()), *checked.findings]
+    distinct = {each.what: each for each in without_consequences(refusals, checked.findings)}
+    obstacles = [*map(refusal_finding, distinct.values()), *checked.findings]
     quota = max(member.quota or DEFAULT_QUOTA for member in wanted.members)
     findings = host_findings(hosts, links, obstacles, load, quota)
     return HostReport(
