@@ -16,10 +16,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
-
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.archives.formats import is_age
@@ -89,6 +85,9 @@ def is_exported(name: str) -> bool:
 def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
     """Decrypt an export. Returns contents by name. Raises SpecError if it is not an export, or the
     passphrase is wrong."""
+    from cryptography.exceptions import InvalidTag
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
     if is_age(data):
         return files_of(_decrypted(data, passphrase, where), where)
     begin = len(MAGIC) + SALT
@@ -132,6 +131,8 @@ def files_of(payload: bytes, where: str) -> dict[str, bytes]:
 
 
 def derived_key(passphrase: str, salt: bytes) -> bytes:
+    from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
+
     return Scrypt(salt=salt, length=32, n=ROUNDS, r=BLOCKS, p=1).derive(passphrase.encode())
 
 

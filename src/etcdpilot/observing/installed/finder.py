@@ -8,16 +8,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.reports.member_blocks import block_lines
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
-from etcdpilot.observing.installed.containers import embedded_data, find_containers, silent_engines
 from etcdpilot.observing.installed.etcd_processes import running_etcds
 from etcdpilot.observing.installed.installations import find_etcds, is_enabled
-from etcdpilot.observing.installed.lookalikes import find_lookalikes
-from etcdpilot.observing.installed.stray_data import stray_data_advice
-from etcdpilot.observing.installed.twins import replaces_unit
-from etcdpilot.observing.installed.unmanaged import stopped_by_hand
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.member_blocks import MemberBlock
@@ -33,6 +27,8 @@ class EmptySearch(NamedTuple):
     @property
     def evidence(self) -> Remedy:
         """Word the failed units and containers that may be etcd."""
+        from etcdpilot.model.reports.member_blocks import block_lines
+
         now = datetime.now(UTC)
         return Remedy(*(line for each in self.lookalikes for line in block_lines(each, now)))
 
@@ -61,6 +57,8 @@ def find_members(machine: MachineAccess, *, has_engine: bool = True) -> tuple[In
     members = find_etcds(machine)
     plain = [each for each in members if not may_be_container(each)]
     if has_engine and all(map(is_switched_off, plain)):
+        from etcdpilot.observing.installed.containers import find_containers
+
         units = [each for each in members if each.log.unit and may_be_container(each)]
         containers = find_containers(machine, [x.files[0].path for x in units if x.files])
         are_explained = {x.where for x in units if x.program} <= {x.log.unit for x in containers}
@@ -68,16 +66,22 @@ def find_members(machine: MachineAccess, *, has_engine: bool = True) -> tuple[In
             return containers
     if members or not machine.is_remote:
         return members
+    from etcdpilot.observing.installed.unmanaged import stopped_by_hand
+
     return tuple(stopped_by_hand(machine))
 
 
 def next_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
     """Return the members that the units' next containers would be."""
+    from etcdpilot.observing.installed.containers import find_containers
+
     units = [each.files[0].path for each in find_etcds(machine) if each.log.unit and each.files]
     return find_containers(machine, units, as_planned=True)
 
 
 def is_in_container(unit: InstalledMember, containers: Sequence[InstalledMember]) -> bool:
+    from etcdpilot.observing.installed.twins import replaces_unit
+
     return any(replaces_unit(each, unit, is_preferred=is_enabled(each)) for each in containers)
 
 
@@ -99,6 +103,10 @@ def explain_empty_search(
     machine: MachineAccess, *folders: str, has_engine: bool = True
 ) -> EmptySearch:
     """Say what could not be asked, and lead to the data that is there. `folders` may have some."""
+    from etcdpilot.observing.installed.containers import embedded_data, silent_engines
+    from etcdpilot.observing.installed.lookalikes import find_lookalikes
+    from etcdpilot.observing.installed.stray_data import stray_data_advice
+
     reason, advice = NONE_THERE, Remedy()
     if has_engine:
         silent = silent_engines(machine)
