@@ -113,7 +113,8 @@ def require_same_choice(state: StateFolder, named: Collection[str]) -> None:
     kept = (logs.member, *logs.history) if logs else ()
     for copy in copies:
         is_of_last_change = copy.noted_at == copies[-1].noted_at
-        if is_of_last_change and copy.member in named and copy.member not in kept:
+        is_kept = copy.member in kept or copy.is_continued
+        if is_of_last_change and copy.member in named and not is_kept:
             raise Refused(
                 f"{copy.member} is named by --member, but an interrupted command has chosen other data.",
                 why="It has begun to replace the members' data. The old data is renamed, not deleted.",
