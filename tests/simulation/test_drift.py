@@ -6,6 +6,7 @@ from etcdpilot.model.state.drift import WRITTEN_ANNOTATION
 from lab.generators.simulate import drift
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.world.kubernetes.kubelet import Sandbox
 from lab.generators.simulate.world.kubernetes.objects import copied, name_of
 from lab.support.extent import kill_points
 
@@ -63,6 +64,20 @@ def test_a_pod_that_has_the_edit_restarts_alone_also_after_a_kill(begin):
         if not was_killed:
             break
     assert moment > moments[0]
+
+
+def test_a_pod_that_has_the_edit_is_replaced_although_it_is_only_starting(begin, monkeypatch):
+    user = begin(in_pods=True)
+    start, ready_at = Sandbox.start, user.world.seconds + 30
+
+    def start_slowly(sandbox, pod):
+        if user.world.seconds > ready_at:
+            start(sandbox, pod)
+
+    monkeypatch.setattr(Sandbox, "start", start_slowly)
+    let_the_edit_reach_its_pod(user)
+    assert user.type("apply").code == 0, "\n".join(user.transcript)
+    assert not own_pod(user)["spec"]["enableServiceLinks"], "\n".join(user.transcript)
 
 
 def test_no_pod_restarts_for_an_edit_while_the_quorum_needs_it(begin):

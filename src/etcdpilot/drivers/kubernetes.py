@@ -278,6 +278,9 @@ class KubernetesDriver(PodData):
         """A pod that has failed is made again: the kubelet would wait up to five minutes. So is
         an outdated one that is not ready, even if its container runs between two crashes."""
         found = await self.objects_to_change()
+        if found.drift and found.drift.has_reached_member:
+            await self._revert_stateful_set(found)  # which makes its pod an outdated one
+            found = await self.objects_to_change()
         pod = found.pod
         is_up = pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod)
         if pod and is_up and (pod_facts.is_ready(pod) or not found.is_outdated):
