@@ -72,7 +72,12 @@ def follow_the_warnings(demo: GuidedCluster) -> None:
     demo.follow(warnings["spec.start"])
     demo.follow(warnings["BAK-020"])
     demo.wait_for_plan()
-    demo.wait_until_voter(lambda: demo.follow(demo.condition("ApprovalNeeded")["message"]))
+
+    def advice() -> str | None:
+        return demo.condition("ApprovalNeeded").get("message")  # of the edited spec
+
+    demo.wait("the request for an approval", advice)
+    demo.wait_until_voter(lambda: demo.follow(demo.wait("the advice", advice)))
     demo.type("kubectl wait etcdcluster demo --for=condition=Recording")
     demo.wait("no warning about backups", lambda: "BAK-" not in demo.warnings())
     assert "spec.start" not in demo.warnings()
