@@ -62,7 +62,7 @@ def test_the_first_apply_names_a_closed_directory_and_doctor_a_failed_start(thre
     host = three_hosts.hosts[0]
     host.run("mkdir -m 0700 /etc/etcd")
     site = Site(three_hosts, tmp_path).init(host.address)
-    (command,) = re.findall(r"chmod .*", site.apply(code=5))
+    (command,) = re.findall(r"chmod .*", site.apply(code=3))
     host.run(command)
     drop_in = "/etc/systemd/system/etcd.service.d"
     host.run(
