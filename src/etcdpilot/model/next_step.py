@@ -30,7 +30,7 @@ DISCARDING = ("member replace", "member remove")
 # Code that knows only one fault advises this. Where the next step is known, it takes its place.
 REPAIR = Command("repair")
 ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
-# These are single repairs. A person is told to run `repair`, and JSON still has the command.
+# These are single repairs. Errors advise `repair` instead. Their `next_step` has the command.
 SINGLE_REPAIRS = {Command("recover nospace"), Command("pki rescue")}
 USE_REPAIR = "Repair the cluster: " + REPAIR
 NO_SAFE_REJOIN = (

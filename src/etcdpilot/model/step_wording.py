@@ -14,12 +14,14 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     REPAIR,
     RESTORES,
+    SINGLE_REPAIRS,
     ManualTask,
     NextStep,
     Question,
     Repair,
     agrees,
     cautions_in,
+    ending_with_repair,
     first_repair,
     is_by_hand,
 )
@@ -105,9 +107,12 @@ def add_step(error: EtcdpilotError, step: NextStep, failed: Command) -> None:
         if repeats(first_repair(step.remedy), failed) and not has_news:
             return  # the command has found out more than its trial
         kept = None if first_repair(error.advice) else error.advice
-        cause = f"{step.cause.where}: {step.cause.what}" if isinstance(step, Repair) else None
+        place = step.cause.place_name or step.cause.where
+        cause = f"{place}: {step.cause.what}" if isinstance(step, Repair) else None
         lead = "By hand: " if is_by_hand(step) else "Next step: "
         error.advice = Remedy(kept, cause, lead + step.remedy)
+    if error.advice.commands and set(error.advice.commands) <= SINGLE_REPAIRS:
+        error.advice = Remedy(ending_with_repair(error.advice, step))
     error.next_step = step
 
 
