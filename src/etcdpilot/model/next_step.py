@@ -303,16 +303,13 @@ def is_by_hand(step: NextStep) -> bool:
 def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
     """Append a pointer to `repair` to this advice, if `repair` can take the step.
 
-    Nothing is appended if the advice or the step's remedy names `repair` already. The pointer takes
-    the place of one of the SINGLE_REPAIRS.
+    Nothing is appended if the advice or the step's remedy names `repair` already.
     """
     if step is None or not is_by_hand(step) or names_repair(advice):
         return advice
     effect = "This shows its plan first"
     commands = set(Remedy(advice).commands)
     if commands and commands <= set(step.remedy.commands):
-        if commands <= SINGLE_REPAIRS:
-            return Remedy(notes_in(advice), "Next step: " + next_action(step))
         effect = "This replaces the commands above, and shows its plan first"
     return Remedy(advice, f"Next step: Repair the cluster. {effect}: " + REPAIR)
 

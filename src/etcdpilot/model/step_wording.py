@@ -21,9 +21,10 @@ from etcdpilot.model.next_step import (
     Repair,
     agrees,
     cautions_in,
-    ending_with_repair,
     first_repair,
     is_by_hand,
+    next_action,
+    notes_in,
 )
 
 AFTERWARDS = "Only if this remains after the next step:"
@@ -111,8 +112,9 @@ def add_step(error: EtcdpilotError, step: NextStep, failed: Command) -> None:
         cause = f"{place}: {step.cause.what}" if isinstance(step, Repair) else None
         lead = "By hand: " if is_by_hand(step) else "Next step: "
         error.advice = Remedy(kept, cause, lead + step.remedy)
-    if error.advice.commands and set(error.advice.commands) <= SINGLE_REPAIRS:
-        error.advice = Remedy(ending_with_repair(error.advice, step))
+    commands = set(error.advice.commands)
+    if commands and is_by_hand(step) and commands <= SINGLE_REPAIRS & set(step.remedy.commands):
+        error.advice = Remedy(notes_in(error.advice), "Next step: " + next_action(step))
     error.next_step = step
 
 

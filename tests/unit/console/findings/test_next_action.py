@@ -3,6 +3,7 @@
 from etcdpilot.console.findings.status import left_to_do, next_step_text, notes_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     REPAIR,
@@ -13,6 +14,7 @@ from etcdpilot.model.next_step import (
     ending_with_repair,
 )
 from etcdpilot.model.spec.managers import Kubeadm, Manager
+from etcdpilot.model.step_wording import add_step
 
 START = ServiceEdit(EditTarget("a", "10.0.0.1", "etcd.service"), "etcd.service")
 RECIPE = Remedy("Keep its data.", "Stop it:", Command.shell("systemctl stop etcd"), START)
@@ -49,8 +51,9 @@ def test_a_question_shows_the_answer_that_only_a_person_can_carry_out():
 
 def test_a_person_is_told_to_repair_in_place_of_a_single_repair():
     step = Repair.by(DOWN, Command("recover nospace"))
-    advice = ending_with_repair(Remedy("The database is full.", step.remedy), step)
-    assert advice.commands == (REPAIR,) and str(advice).startswith("The database is full.")
+    error = ClusterFailed("The write has failed.", remedy=Remedy("It is full.", step.remedy))
+    add_step(error, step, Command("kv put a b"))
+    assert error.advice.commands == (REPAIR,) and str(error.advice).startswith("It is full.")
 
 
 def test_repair_is_said_to_replace_only_the_commands_that_it_would_run():
