@@ -13,7 +13,11 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.new_hosts import preconditions
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.code_names import FOREIGN_ADDRESS, NEEDED_HOST_UNREACHABLE
+from etcdpilot.model.code_names import (
+    FOREIGN_ADDRESS,
+    MEMBERS_WOULD_DISTRUST,
+    NEEDED_HOST_UNREACHABLE,
+)
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.finding_groups import folded, merged
@@ -109,7 +113,11 @@ async def with_preconditions(plan: Plan, context: ClusterContext) -> Plan:
 def without_consequences(refusals: Sequence[Refusal], findings: Sequence[Finding]) -> list[Refusal]:
     """Leave out that a certificate lacks a member's real address, if its own one is wrong."""
     misplaced = {(each.where,) for each in findings if each.rule == FOREIGN_ADDRESS}
-    return [each for each in refusals if not (each.code == "I13" and each.members in misplaced)]
+    return [
+        each
+        for each in refusals
+        if not (each.code == MEMBERS_WOULD_DISTRUST and each.members in misplaced)
+    ]
 
 
 def joining_members(plan: Plan, context: ClusterContext) -> set[str]:
