@@ -3,11 +3,12 @@
     python -m bench [NAME ...] [--all] [--again] [--options='--rounds 1'] [--list] [--pages]
 
 NAME is a job, such as emergencies.hosts-nospace, or a benchmark. A benchmark stands for its
-headline jobs. It runs whole if it has none, or with --all; the manual then only counts its misses.
+headline jobs. It runs whole if it has none, or with --all.
 
 Each result is kept in build/bench, and shown in results.md there. A job is skipped if it has one
-for the same code and options, so the same command continues after an interruption. Nothing is
-published from a job that failed or began on a busy machine, and no headline with --options.
+for the same code and options, so the same command continues after an interruption. A job that
+failed or began on a busy machine does not count. The pages are written when each headline job has
+a result for the present code, without --options.
 """
 
 from __future__ import annotations
@@ -71,7 +72,10 @@ def run_jobs(jobs: Sequence[Job], more_options: str, *, again: bool) -> int:
             measure(job, options).save(file)
         else:
             print(f"== {job.name}: already measured", flush=True)
-        publish(job, load(file))
+        results = {name: load(result_file(name)) for name in job_names()}
+        write_atomically(ROOT / "build/bench/results.md", results_table(results))
+    if any(job.headlines for job in jobs):
+        publish()
     problems = [f"{job.name}: {each}" for job in jobs for each in problems_of(job.name)]
     print("\n".join(problems) or "All budgets are kept.")
     return 1 if problems else 0
@@ -172,18 +176,19 @@ def busy_cores() -> float:
     return (ticks() - before) / os.sysconf("SC_CLK_TCK")
 
 
-def publish(job: Job, result: Result) -> None:
-    results = {name: load(result_file(name)) for name in job_names()}
-    write_atomically(ROOT / "build/bench/results.md", results_table(results))
-    if not result.flaw:
-        published = Published.read(ROOT)
-        published.take(job, result)
-        published.write(ROOT)
-        write_pages(published)
+def publish() -> None:
+    """The manual shows one run, so it changes only when all its rows are measured."""
+    results = {job.name: load(result_file(job.name)) for job in JOBS}
+    if lacking := [job.name for job in JOBS if not is_current(results[job.name], job.arguments)]:
+        print(f"The manual keeps its figures until these are measured: {' '.join(lacking)}")
+        return
+    published = Published.of(results)
+    published.write(ROOT)
+    write_pages(published)
 
 
 def write_pages(published: Published) -> None:
-    for name, text in pages(ROOT, published, benchmarks()).items():
+    for name, text in pages(ROOT, published).items():
         write_atomically(ROOT / name, text)
 
 

@@ -2,7 +2,7 @@
 it with `etcdctl endpoint status`. `doctor --host` is measured on three test hosts with the files of
 kubeadm, which needs root on Linux. etcdctl has the certificates there, and needs no login.
 
-    python -m bench.doctor [--rounds 21] [--etcd DIRECTORY]
+    python -m bench.doctor [--rounds 21] [--only local|hosts] [--etcd DIRECTORY]
 """
 
 from __future__ import annotations
@@ -26,12 +26,16 @@ from lab.hosts import Lab, why_not
 from lab.hosts.installations.foreign_layouts import KUBEADM, build
 from lab.support.waits import until
 
+PARTS = ("local", "hosts")
 OVER_FLOOR = Budget(3.2, "about twice the budget of `status`")
 BUDGETS = {"doctor --endpoints": OVER_FLOOR, "doctor": OVER_FLOOR}
 OVER_SSH_BUDGET = Budget(15, "replaces five commands on each host")
 
 
 def over_ssh(report: Report, rounds: int) -> None:
+    if reason := why_not():
+        report.figure("doctor --host", f"not measured: {reason}")
+        return
     etcd = release()
     with Lab.up(3, purpose="doctor") as lab, scratch() as folder:
         build(lab.hosts, KUBEADM, etcd)
@@ -62,10 +66,8 @@ def over_ssh(report: Report, rounds: int) -> None:
         report.ratio(work, ours, floor, "the floor")
 
 
-def main() -> int:
-    options = add_etcd_option(command_line(__doc__, rounds=21)).parse_args()
-    report = Report()
-    with running_cluster(options.etcd) as folder:
+def locally(report: Report, rounds: int, etcd: str) -> None:
+    with running_cluster(etcd) as folder:
         etcdctl = Etcdctl.of(folder)
         access = [
             f"--{name}={etcdctl.environment[f'ETCDCTL_{name.upper()}']}"
@@ -77,13 +79,19 @@ def main() -> int:
             "doctor --endpoints": lambda: etcdpilot_seconds(folder, "doctor", *access),
             "doctor": lambda: etcdpilot_seconds(folder, "doctor"),
         }
-        times = in_turns(options.rounds, ways, warm_up=True)
+        times = in_turns(rounds, ways, warm_up=True)
     for work, budget in BUDGETS.items():
         report.ratio(work, times[work], times["etcdctl"], "etcdctl endpoint status")
         report.ratio(work, times[work], times["floor"], "the floor", budget)
-    if reason := why_not():
-        report.figure("doctor --host", f"not measured: {reason}")
-    else:
+
+
+def main() -> int:
+    parser = add_etcd_option(command_line(__doc__, rounds=21))
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
+    options, report = parser.parse_args(), Report()
+    if "local" in options.only:
+        locally(report, options.rounds, options.etcd)
+    if "hosts" in options.only:
         over_ssh(report, options.rounds)
     return report.exit_code
 

@@ -7,9 +7,9 @@ The alternative is a script with etcd's tools that knows the fault, and checks n
 Each `repair` gets a new cluster with 100 keys, without TLS. The clock starts 6 s after the fault.
 All platforms but `local` need root on Linux. Containers and the chart only lose their majority.
 
-The first write may take 1.5 times as long as with the script, plus three looks: to diagnose, to
-plan and to verify. A look is the time of a released `doctor` on that cluster before the fault, so
-a slower diagnosis does not raise its own budget. Unplugged hosts add 10 s.
+The first write may take 1.5 times as long as with the script, plus three diagnoses: to find the
+fault, to plan and to verify. Each is the time of a released `doctor` on that cluster before the
+fault, so a slower one does not raise its own budget. Unplugged hosts add 10 s.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ def measure_round(build: Callable, fault: str, released: Mapping[str, str]) -> O
 def first_write_budget(fault: str, script: float, look: float) -> Budget:
     """Return the budget as a multiple of the script's seconds."""
     seconds = WITH_CHECKS.most * script + 3 * look
-    reason = f"1.5 × the script, plus three looks of {look:.2g} s"
+    reason = f"1.5 × the script, plus three diagnoses of {look:.2g} s"
     if fault == UNPLUGGED:
         seconds += SECONDS_FOR_SILENT_HOSTS
         reason += f", plus {SECONDS_FOR_SILENT_HOSTS} s"

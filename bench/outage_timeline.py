@@ -75,14 +75,14 @@ class Timeline:
         process.kill()
 
 
-def follow_successful(words: Words, *, draws: bool, **how: object) -> float:
-    """Return the seconds of a command, which must succeed. `draws` prints its timeline."""
+def follow_successful(words: Words, *, draws: bool, **how: object) -> Timeline:
+    """Follow a command, which must succeed. `draws` prints its timeline."""
     timeline = Timeline().follow(words, **{"env": plain_environment(), **how})
     if timeline.code:
         raise ChildProcessError(timeline.drawn())
     if draws:
         print(timeline.drawn())
-    return timeline.ended
+    return timeline
 
 
 def until_healthy(

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Sequence
 from pathlib import Path
 
 from bench.chart import chart
@@ -17,16 +15,9 @@ SPEEDS, CHART, README = "docs/reference/speeds.md", "docs/images/speeds.svg", "R
 COLUMNS = ("work", "etcdpilot", "alternative", "ratio", "budget")
 
 
-def pages(root: Path, published: Published, benchmarks: Sequence[str]) -> dict[str, str]:
+def pages(root: Path, published: Published) -> dict[str, str]:
     """Return the whole text of each file that shows figures."""
-    parts = (
-        summary(published),
-        headline_table(published),
-        origins(published),
-        "## Other budgets\n",
-        further_misses(published),
-        tallies(published, benchmarks),
-    )
+    parts = (summary(published), headline_table(published), further_misses(published))
     return {
         SPEEDS: with_figures(root / SPEEDS, "\n".join(filter(None, parts))),
         README: with_figures(root / README, readme_table(published)),
@@ -44,10 +35,10 @@ def summary(published: Published) -> str:
     rows = [published.row(job, each) for job in JOBS for each in job.headlines]
     judged = [row for row in rows if row and row.budget]
     missed = sum(row.is_missed for row in judged)
-    text = f"Missed: {missed} of the {len(judged)} budgets in this table."
-    if None in rows:
-        text += f" Not measured: {rows.count(None)} of its {len(rows)} rows."
-    return text + "\n"
+    return (
+        f"Measured at commit {published.commit} on {published.machine}.\n"
+        f"Missed: {missed} of the {len(judged)} budgets in this table.\n"
+    )
 
 
 def cells(row: Row | None) -> tuple[str, str, str, str]:
@@ -72,53 +63,20 @@ def headline_table(published: Published) -> str:
             for headline in job.headlines:
                 row = published.row(job, headline)
                 reason = row.budget.reason if row and row.budget else ""
-                rounds = str(published.figures[job.name].rounds) if row else ""
-                lines.append(line(headline.title, *cells(row), reason, rounds))
+                lines.append(line(headline.title, *cells(row), reason, str(job.rounds)))
     return "".join(lines)
-
-
-def origins(published: Published) -> str:
-    """Say at which commit and on which machine each job ran."""
-    names = defaultdict(list)
-    for job in JOBS:
-        if each := published.figures.get(job.name):
-            names[f"at {each.commit} on: {each.machine}. {each.remark}".strip()].append(job.name)
-    if len(names) == 1:
-        return f"Measured {next(iter(names))}\n"
-    return "".join(f"- {listed(jobs)} ran {origin}\n" for origin, jobs in names.items())
 
 
 def further_misses(published: Published) -> str:
     lines = []
     for job in JOBS:
-        if each := published.figures.get(job.name):
-            for row in other_budgets(job.benchmark, each.rows):
-                lines.append(f"- {row.work}: {figures([row])}; budget {number(row.budget.most)}\n")
-    return "The runs above also **missed** these:\n\n" + "".join(lines) if lines else ""
-
-
-def tallies(published: Published, benchmarks: Sequence[str]) -> str:
-    known = {name: each for name, each in sorted(published.tallies.items()) if name in benchmarks}
-    missed, budgets = sum(x.missed for x in known.values()), sum(x.budgets for x in known.values())
-    commits = "; ".join(sorted({each.commit for each in known.values()}))
-    lines = [
-        f"At their last runs, the benchmarks of `make bench-all` **missed {missed} of {budgets}**"
-        " other budgets.\n",
-        f"- They ran at {commits}. Budgets that were added later are not counted.",
-    ]
-    if misses := [f"`{name}` {each.missed}" for name, each in known.items() if each.missed]:
-        lines.append(f"- Missed: {', '.join(misses)}.")
-    if changed := sum(bool(each.options) for each in known.values()):
-        lines.append(
-            f"- {changed} of {len(known)} ran with options, such as one round or less data."
-        )
-    if unmeasured := [name for name in benchmarks if name not in known]:
-        lines.append(f"- Not measured: {listed(unmeasured)}.")
-    return "\n".join(lines) + "\n"
+        for row in other_budgets(job.benchmark, published.rows.get(job.name, ())):
+            lines.append(f"- {row.work}: {figures([row])}; budget {number(row.budget.most)}\n")
+    return "The same run also **missed** these:\n\n" + "".join(lines) if lines else ""
 
 
 def readme_table(published: Published) -> str:
-    lines = [header("work", "etcdpilot", "alternative", "which is better")]
+    lines = [header("work", "etcdpilot", "alternative", "result")]
     for job in JOBS:
         for headline in job.headlines:
             if headline.readme_title:
@@ -133,13 +91,10 @@ def comparison(row: Row | None) -> str:
     if row is None or row.value is None:
         return ""
     if not row.is_ratio:
-        return "the one with the shorter pause"
+        side = "over" if row.is_missed else "within"
+        return f"{side} the budget of {number(row.budget.most)} {row.unit}"
     factor = round(max(row.value, 1 / row.value), 1)
     if factor == 1:
         return "they are equally fast"
     faster = "etcdpilot" if row.value < 1 else row.alternative
     return f"{faster} is {factor:g} times as fast"
-
-
-def listed(names: Sequence[str]) -> str:
-    return ", ".join(f"`{name}`" for name in names)

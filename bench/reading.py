@@ -46,7 +46,8 @@ def main() -> int:
                 "floor": partial(seconds, FLOOR),
             }
             times = in_turns(options.rounds, ways, warm_up=True)
-            report.ratio(ours, times["ours"], times["theirs"], f"etcdctl {theirs}")
+            command = theirs.rpartition(" ")[0]  # without its key or its option
+            report.ratio(ours, times["ours"], times["theirs"], f"etcdctl {command}")
             report.ratio(ours, times["ours"], times["floor"], "the floor", budget)
         measure_hanging(report, folder, etcdctl, min(options.rounds, 3))
     return report.exit_code

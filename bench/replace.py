@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.budgets import GIGABYTES_FROM, OVER_SCRIPT, WITH_CHECKS
+from bench.budgets import GIGABYTES_FROM, MEMORY, OVER_SCRIPT, WITH_CHECKS
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import follow_successful
@@ -38,8 +38,11 @@ def main() -> int:
     parser.add_argument("--megabytes", type=int, default=500)
     parser.add_argument("--timelines", action="store_true", help="draw each run of etcdpilot")
     options = parser.parse_args()
+    peaks: list[float] = []
     ways = {
-        "ours": lambda: once(partial(ours, draws=options.timelines), options.megabytes),
+        "ours": lambda: once(
+            partial(ours, peaks=peaks, draws=options.timelines), options.megabytes
+        ),
         "script": lambda: once(by_hand, options.megabytes),
     }
     times = in_turns(options.rounds, ways)
@@ -51,6 +54,7 @@ def main() -> int:
         "a script",
         OVER_SCRIPT if options.megabytes >= GIGABYTES_FROM else WITH_CHECKS,
     )
+    report.limit(f"member replace, {options.megabytes} MB, memory", max(peaks), MEMORY, "MB")
     return report.exit_code
 
 
@@ -98,8 +102,9 @@ def running_as(cluster: LocalCluster, name: str) -> list[str]:
     return [process.executable, *words]
 
 
-def ours(cluster: LocalCluster, _: list[str], *, draws: bool) -> None:
-    follow_successful(etcdpilot_command(cluster, "member", "replace", DEAD, "--yes"), draws=draws)
+def ours(cluster: LocalCluster, _: list[str], *, peaks: list[float], draws: bool) -> None:
+    command = etcdpilot_command(cluster, "member", "replace", DEAD, "--yes")
+    peaks.append(follow_successful(command, draws=draws).megabytes)
 
 
 def by_hand(cluster: LocalCluster, command: list[str]) -> None:

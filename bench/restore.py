@@ -24,7 +24,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bench.budgets import GIGABYTES_FROM, OVER_SCRIPT, SAME_WORK, WITH_CHECKS, Budget
+from bench.budgets import GIGABYTES_FROM, MEMORY, OVER_SCRIPT, SAME_WORK, WITH_CHECKS, Budget
 from bench.harness import (
     Report,
     command_line,
@@ -38,7 +38,7 @@ from bench.harness import (
 )
 from bench.large import writing
 from bench.local_cluster import etcdpilot_command
-from bench.outage_timeline import follow_successful
+from bench.outage_timeline import Timeline, follow_successful
 from etcdpilot.hosts.processes import is_running, processes_of
 from etcdpilot.model.state.observation import Process
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -74,10 +74,13 @@ def locally(report: Report, megabytes: int, rounds: int, only: list[str], *, dra
         run(etcdpilot_command(cluster, "backup", "save", snapshot))
         report.figure("snapshot", f"{snapshot.stat().st_size / 2**20:.0f} MiB")
         pauses: list[float] = []
+        peaks: list[float] = []
         ways = {
             "script": lambda: by_script(cluster, snapshot),
             "raising": lambda: by_script(cluster, snapshot, *RAISING),
-            "restore": lambda: restore_beside_writers(cluster, snapshot, pauses, draws=draws),
+            "restore": lambda: restore_beside_writers(
+                cluster, snapshot, pauses, peaks, draws=draws
+            ),
             "recover": lambda: lose_quorum_and_recover(cluster, draws=draws),
         }
         times = in_turns(rounds, {name: ways[name] for name in ("script", "raising", *only)})
@@ -93,17 +96,19 @@ def locally(report: Report, megabytes: int, rounds: int, only: list[str], *, dra
         report.ratio(
             "pause in restore", pauses, times["script"], "a script", PAUSE if is_large else None
         )
+        report.limit("restore, memory", max(peaks), MEMORY, "MB")
 
 
 def restore_beside_writers(
-    cluster: LocalCluster, snapshot: Path, pauses: list[float], *, draws: bool
+    cluster: LocalCluster, snapshot: Path, pauses: list[float], peaks: list[float], *, draws: bool
 ) -> float:
-    """Return the seconds of `restore`, and add the longest pause of any member to `pauses`."""
+    """Return the seconds of `restore`, and add its longest pause and its memory to the lists."""
     of_members: list[float] = []
     with writing(cluster, cluster.endpoints, of_members):
-        took = with_etcdpilot(cluster, "restore", snapshot, draws=draws)
+        timeline = with_etcdpilot(cluster, "restore", snapshot, draws=draws)
     pauses.append(max(of_members))
-    return took
+    peaks.append(timeline.megabytes)
+    return timeline.ended
 
 
 def fill(cluster: LocalCluster, megabytes: int) -> None:
@@ -114,19 +119,19 @@ def fill(cluster: LocalCluster, megabytes: int) -> None:
     cluster._run(put)
 
 
-def with_etcdpilot(cluster: LocalCluster, *words: str | Path, draws: bool) -> float:
+def with_etcdpilot(cluster: LocalCluster, *words: str | Path, draws: bool) -> Timeline:
     os.sync()  # or its first fsync would wait for the files of the run before
-    took = follow_successful(etcdpilot_command(cluster, *words, "--yes"), draws=draws)
+    timeline = follow_successful(etcdpilot_command(cluster, *words, "--yes"), draws=draws)
     for path in cluster.directory.glob("members/*/data.aside-*"):
         shutil.rmtree(path)
-    return took
+    return timeline
 
 
 def lose_quorum_and_recover(cluster: LocalCluster, *, draws: bool) -> float:
     for member in cluster.members[1:]:
         cluster.kill(member.name)
         shutil.rmtree(cluster.wanted.member(member.name).paths.data)
-    return with_etcdpilot(cluster, "recover", "quorum", draws=draws)
+    return with_etcdpilot(cluster, "recover", "quorum", draws=draws).ended
 
 
 def by_script(cluster: LocalCluster, snapshot: Path, *flags: str) -> float:

@@ -1,12 +1,11 @@
-"""Compares short commands with those of released commits, from the git history.
+"""Compares short commands with those of the last release, from the git history.
 
     python -m bench.start [--rounds 21] [--only PART ...] [--etcd DIRECTORY]
 
 Both have bytecode and the same libraries, and ask the same three healthy members. The time is that
 of the whole command, most of which is its start. The last two parts need root on Linux.
 
-    local     `kv get`, `status` and `doctor` with TLS, beside the last release
-    older     the same, beside the release before it
+    local     `kv get`, `status` and `doctor` with TLS
     hosts     `doctor --host` with the files of kubeadm, and with systemd units
     journal   `doctor --host` after a unit has logged 1 GB of slow requests
 """
@@ -36,8 +35,7 @@ from lab.hosts import Lab, why_not
 from lab.hosts.installations.foreign_layouts import DEBIAN, KUBEADM, Layout, build
 from lab.support.waits import until
 
-PARTS = ("local", "older", "hosts", "journal")
-OLDER_RELEASE = "26f8b04f"
+PARTS = ("local", "hosts", "journal")
 FILL_JOURNAL = r"""
 mkdir -p /var/log/journal /etc/systemd/journald.conf.d
 printf '[Journal]\nStorage=persistent\nRateLimitBurst=0\nSystemMaxUse=2G\nCompress=no\n' \
@@ -103,9 +101,6 @@ def main() -> int:
         last = Comparison(report, options.rounds, LAST_RELEASE, tree)
         if "local" in options.only:
             locally(last, options.etcd)
-        if "older" in options.only:
-            older = Comparison(report, options.rounds, OLDER_RELEASE, tree)
-            locally(older, options.etcd)
         if "hosts" in options.only:
             over_ssh(last, "kubeadm", KUBEADM)
             over_ssh(last, "small journals", DEBIAN)

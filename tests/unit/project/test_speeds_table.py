@@ -33,13 +33,13 @@ PAGES = (SPEEDS, README, CHART)
 @pytest.fixture
 def project(tmp_path, monkeypatch):
     """Has the real pages without figures. Its benchmarks run in this process, and miss budgets."""
-    project = SimpleNamespace(started=[], crashing=set(), busy=0, code="a")
+    project = SimpleNamespace(started=[], crashing=set(), busy=0, code="a", work="")
     project.pages = lambda: [(tmp_path / name).read_text() for name in PAGES]
 
     def call(command, variables, seconds):
         name, report = command[2].removeprefix("bench."), Report()
         project.started.append(name)
-        work = "first apply" if name == "apply" else name
+        work = project.work or ("first apply" if name == "apply" else name)
         with patch.dict(os.environ, variables), redirect_stdout(StringIO()):
             report.ratio(work, [4], [8], "pyinfra", Budget(1, "no slower"))
             report.ratio(work, [4], [2], "a script", Budget(1.5, "checks"))
@@ -49,7 +49,9 @@ def project(tmp_path, monkeypatch):
     for name in (*PAGES, FILE):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text((ROOT / name).read_text())
-    Published({}, {}).write(tmp_path)
+    Published("a machine", "none", {}).write(tmp_path)
+    for module in ("bench.__main__", "bench.published"):
+        monkeypatch.setattr(f"{module}.JOBS", JOBS[:2])
     monkeypatch.setattr(runner, "ROOT", tmp_path)
     monkeypatch.setattr(runner, "call", call)
     monkeypatch.setattr(runner, "benchmarks", lambda: ["apply", "kv", "up"])
@@ -62,17 +64,17 @@ def project(tmp_path, monkeypatch):
 
 
 def test_the_pages_show_the_published_figures():
-    for name, text in pages(ROOT, Published.read(ROOT), runner.benchmarks()).items():
+    for name, text in pages(ROOT, Published.read(ROOT)).items():
         assert (ROOT / name).read_text() == text, "run: .venv/bin/python -m bench --pages"
 
 
 def test_a_missed_budget_is_published_and_fails_the_run(project):
     before = project.pages()
-    assert runner.main(["apply"]) == 1
+    assert runner.main([]) == 1
     speeds, readme, chart = project.pages()
     assert "| 4 s | pyinfra: 8 s | 0.5 | 1 | no slower | 3 |\n" in speeds
     assert "| 4 s | a script: 2 s | 2 | 1.5, **missed** | checks | 3 |\n" in speeds
-    assert "Missed: 1 of the 2 budgets" in speeds
+    assert "Missed: 1 of the 3 budgets" in speeds
     assert "- memory: 300 MB; budget 200\n" in speeds
     assert "| `status` | not measured |" in speeds
     assert "| 4 s | pyinfra: 8 s | etcdpilot is 2 times as fast |\n" in readme
@@ -93,30 +95,31 @@ def test_the_readme_says_who_is_faster(ratio, words):
     assert comparison(Row("work", "4 s", ratio, "× a script")) == words
 
 
-def test_whole_benchmarks_go_to_build_and_the_page_counts_their_other_budgets(project, tmp_path):
+def test_whole_benchmarks_go_to_build_and_change_no_page(project, tmp_path):
+    before = project.pages()
     runner.main(["--all", "apply", "kv"])
-    speeds = project.pages()[0]
-    assert "missed 3 of 4" in speeds and "Not measured: `up`." in speeds
-    assert "| 4 s" not in speeds
+    assert project.pages() == before
     assert "| kv | 4 s; 2 × a script |" in (tmp_path / "build/bench/results.md").read_text()
 
 
-def test_the_next_run_measures_only_what_has_failed(project):
-    project.crashing = {"up"}
-    runner.main(["up", "apply"])
-    assert "local members | not measured" in project.pages()[0]
+def test_the_next_run_measures_only_what_has_failed_and_then_publishes_all(project, capsys):
+    before, project.crashing = project.pages(), {"up"}
+    runner.main([])
+    assert project.pages() == before
+    assert "keeps its figures until these are measured: up.first\n" in capsys.readouterr().out
     project.crashing = set()
-    runner.main(["up", "apply"])
+    runner.main([])
     assert project.started == ["up", "apply", "up"]
     assert "local members | 4 s" in project.pages()[0]
 
 
-def test_a_row_that_is_not_measured_again_keeps_its_figure_and_its_commit(project):
-    runner.main(["up", "apply"])
-    project.code, project.crashing = "b", {"up"}
-    runner.main(["up", "apply"])
-    assert "`up.first` ran at a on" in project.pages()[0]
-    assert "`apply.first` ran at b on" in project.pages()[0]
+def test_figures_of_two_commits_are_never_shown_together(project):
+    runner.main([])
+    before, project.code = project.pages(), "b"
+    runner.main(["up"])
+    assert project.pages() == before and "at commit a on" in before[0]
+    runner.main(["apply"])
+    assert "at commit b on" in project.pages()[0]
 
 
 @pytest.mark.parametrize(
@@ -130,10 +133,11 @@ def test_other_code_or_options_are_measured_again(project, code, words):
 
 
 @pytest.mark.parametrize(
-    ("busy", "words"), [(1, ["up"]), (0, ["up", "--options=--rounds 1"]), (0, ["start.local"])]
+    ("change", "words"), [({"busy": 1}, []), ({}, ["--options=--rounds 1"]), ({"work": "x"}, [])]
 )
-def test_a_busy_machine_other_options_or_missing_rows_change_no_page(project, busy, words):
-    before, project.busy = project.pages(), busy
+def test_a_busy_machine_other_options_or_missing_rows_change_no_page(project, change, words):
+    before = project.pages()
+    vars(project).update(change)
     assert runner.main(words) == 1
     assert project.pages() == before
 
