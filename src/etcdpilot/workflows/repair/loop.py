@@ -73,7 +73,7 @@ from etcdpilot.workflows.repair.next_step import (
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.round_diagnosis import diagnose_foreign, find_own_step
 from etcdpilot.workflows.repair.space import COMMANDS as COMPACTIONS
-from etcdpilot.workflows.repair.symptoms import task_for
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, task_for
 from etcdpilot.workflows.repair.unused_options import (
     has_rebuilt,
     require_hosts_placed,
@@ -145,6 +145,9 @@ class RepairLoop:
         elif step is None:
             self.finish(diagnosis)
             return True
+        elif is_manual and step.cause == INTERRUPTED and not self.settled_at:
+            # No other fault shows, so the member that it has started last may still be loading.
+            self.settled_at = time.monotonic() + LOADING_SECONDS
         elif diagnosis.quorum.may_be_electing and not (self.settled_at or isinstance(step, Repair)):
             self.settled_at = time.monotonic() + PAUSE_SECONDS
         elif is_settled or not may_pass_by_itself(step):

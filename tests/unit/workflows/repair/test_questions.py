@@ -28,6 +28,7 @@ from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, member
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import M2, diagnosed, fault, outcome, picture
@@ -294,6 +295,18 @@ def test_a_member_that_is_still_starting_is_not_given_up(step, settled_at, is_ma
     loop.look, loop.wait_for_members = AsyncMock(return_value=(platform, step)), Mock()
     assert not loop.is_done_after_round(None)
     assert bool(platform.made) is is_made
+
+
+def test_a_member_that_an_interrupted_repair_has_started_gets_its_time():
+    platform, loop = WillingPlatform(), RepairLoop(unattended())
+    loop.look = AsyncMock(return_value=(platform, ManualTask(INTERRUPTED, Remedy())))
+    loop.wait_for_members, loop.take = Mock(), Mock()
+    for _ in range(3):
+        assert not loop.is_done_after_round(None)
+    loop.take.assert_not_called()
+    loop.settled_at = -1
+    loop.is_done_after_round(None)
+    loop.take.assert_called_once()
 
 
 def test_an_election_is_not_taken_for_an_outage():
