@@ -12,7 +12,7 @@ from lab.generators.stores.sequence import WEIGHTS, draw
 from lab.generators.stores.simulated import simulated_hosts
 from lab.support.extent import only_long
 
-SAMPLE = (51, 682, 1471, 1922, 2611, 3090)  # together they have every kind of event
+SAMPLE = (12, 325, 813, 1471, 1722, 2032)  # together they have every kind of event
 PROMISES = (
     "what verify calls sound restores exactly",
     "restore gives exactly the keys",
@@ -36,8 +36,9 @@ def test_a_random_life_agrees_with_the_model(hosts):
     assert not life.broken_rule, life.story
 
 
-def test_every_event_can_be_drawn():
+def test_every_event_can_be_drawn_and_is_in_the_sample():
     assert EVENTS.keys() == WEIGHTS.keys()
+    assert {event.name for seed in SAMPLE for event in draw(seed).events} == WEIGHTS.keys()
 
 
 @only_long
