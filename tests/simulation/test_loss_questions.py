@@ -90,7 +90,7 @@ def test_a_history_can_be_chosen_although_clients_never_stop_writing(begin, monk
     after(user, Action("return", 2), Action("write"))
     unattended = user.type("repair --yes")
     assert unattended.error["loss"]["accepting_writes"] == ["etcd-0", "etcd-1", "etcd-2"]
-    assert "also covers the loss of all writes" in unattended.text
+    assert "is lost too, even after you have answered" in unattended.text
     screens = []
 
     def answer(shown):
@@ -106,7 +106,7 @@ def test_a_history_can_be_chosen_although_clients_never_stop_writing(begin, monk
     result = user.type("repair --yes")
     assert (result.code, len(screens)) == (0, 2), result.text
     assert "you are asked again" in screens[0] and "also covers" not in screens[0]
-    assert "also covers the loss of all writes" in screens[1]
+    assert "is lost too, even after you have answered" in screens[1]
 
 
 def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkeypatch):
@@ -125,4 +125,4 @@ def test_a_restore_that_ends_before_its_summary_leaves_the_tasks_to_the_next(beg
         patch.setattr("etcdpilot.workflows.change.way_back.begun", lambda _: True)
         user.type("restore latest")
     text = user.type("restore").text
-    assert "Nothing to do" in text and "the jump to revision" in text, text
+    assert "Nothing to do" in text and "The revision jumped to" in text, text

@@ -52,8 +52,8 @@ from etcdpilot.model.sentences import quoted
 from etcdpilot.model.units import plural, time_text
 
 ABANDONED = (
-    "It is from before an earlier restore or rebuild: it lacks all later writes, and may have "
-    "given-up ones."
+    "It is older than a restore or rebuild: it lacks all later writes, and may have "
+    "writes that were discarded then."
 )
 WITHOUT_CHECKSUM = (
     "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "

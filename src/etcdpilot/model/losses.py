@@ -207,9 +207,7 @@ class LossReport:
         if self.asks_again:
             return f"{start} If the side that you give up gets more writes, you are asked again."
         where = "there" if self.used else "on the side that you give up"
-        return (
-            f"{start} Your answer also covers the loss of all writes {where} after this question."
-        )
+        return f"{start} What they write {where} is lost too, even after you have answered."
 
     def offer_of(self, name: str) -> Remedy:
         revision, used = self.copy(name).revision, self.copy(self.used) if self.used else None

@@ -26,7 +26,7 @@ def test_the_loss_is_counted_and_renamed_data_is_offered_but_not_chosen(folder):
     (data,) = behind_an_empty_backup(folder)
     said = folder.run("restore", "latest", code=3).out
     assert "/app/: 1 key lost" in said and "the cluster will be empty" in said
-    assert "also covers the loss of all writes" in said and SECRET not in said
+    assert "is lost too, even after you have answered" in said and SECRET not in said
 
     folder.run("down", "--yes")
     name = f"etcd-0:{(data / 'member').rename(data / 'member.bak')}"

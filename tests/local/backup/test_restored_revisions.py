@@ -44,7 +44,7 @@ def write(cluster: Restoring) -> int:
 def restores_above(cluster: Restoring, seen: int, *words: str) -> int:
     """Check that a watch which continues after `seen` is told. Returns a later revision."""
     said = " ".join(cluster.run("restore", *words, "--yes").out.split())
-    first = int(said.partition("jump to revision ")[2].partition(".")[0])
+    first = int(said.partition("revision jumped to ")[2].partition(".")[0])
 
     async def watch(client) -> None:
         async with client.watch("a", start_revision=seen + 1) as events:

@@ -150,7 +150,8 @@ def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Re
         return [Remedy(others)]
     if restore.bump:
         others = (
-            f"Restart clients whose watches miss the jump to revision {restore.first_revision}."
+            "Restart clients whose watches go silent. "
+            f"The revision jumped to {restore.first_revision}."
         )
     programs: tuple[Advice, ...] = ()
     if lines := restore.source.programs.after_restore:

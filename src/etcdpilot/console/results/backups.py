@@ -101,7 +101,8 @@ def backups_text(stored: StoredBackups, url: str) -> str:
 
 def troubles_of(stored: StoredBackups, sign: str = "!") -> list[str]:
     lines = [
-        f"! Those up to {clean(x)} are from before a restore." for x in _abandoned(stored)[-1:]
+        f"! The backups up to {clean(x)} are from before a restore or rebuild."
+        for x in _abandoned(stored)[-1:]
     ]
     for name, fault in sorted(stored.damage.items()):
         lines.append(f"{sign} {clean(name)}: damaged: {clean(fault.what)}")

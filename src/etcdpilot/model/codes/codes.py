@@ -62,7 +62,7 @@ PROMISES: dict[str, Explanation] = {
         "A member starts only with its own data",
         "The data directory of a member is empty, contains older data than before, or belongs to something else.",
         "A member that has lost its data can help elect a leader that lacks acknowledged writes. These writes would be lost.",
-        "Replace the member; the others keep the data: `etcdpilot member replace NAME`. If the directory belongs to "
+        "Run `etcdpilot repair`: the member then gets its data from the others. If the directory belongs to "
         "something else, give the member another one in `paths.data`.",
     ),
     "I8": Explanation(
