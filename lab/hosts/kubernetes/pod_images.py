@@ -199,8 +199,9 @@ def _interpreter() -> Path:
 
 
 def _in_image(path: Path | str) -> str:
-    """The operator's volume would hide a Python that is installed below its mount point."""
-    return f"/opt{path}" if Path(path).is_relative_to(FOLDER) else str(path)
+    """A pod's volume would hide a Python that is installed below its mount point."""
+    is_hidden = any(Path(path).is_relative_to(each) for each in (FOLDER, "/tmp"))
+    return f"/opt{path}" if is_hidden else str(path)
 
 
 def _python() -> dict[str, Path]:
