@@ -39,7 +39,7 @@ def set_up_backups(demo: GuidedCluster) -> None:
     demo.type("kubectl get etcdcluster demo -o yaml")
     demo.type("kubectl wait etcdcluster demo --for=condition=Recording")
     recording = demo.type("kubectl get etcdcluster demo -o jsonpath={.status.recording}")
-    assert json.loads(recording)["gaps"] == []
+    assert json.loads(recording)["gaps"] == [], demo.describe()
     demo.wait("the drill", lambda: "Tested" in demo.listed_backups())
     demo.wait_until_healthy()
     demo.wait("no warning about backups", lambda: "BAK-" not in demo.warnings())

@@ -65,6 +65,14 @@ def test_a_new_recorder_starts_with_an_invalid_spec_and_prunes_nothing(owner, mo
     assert [each is None for each in settings] == [False, True]
 
 
+def test_the_first_recorder_waits_for_the_first_backup(owner):
+    status = {"clusterID": owner.status["clusterID"]}
+    resource = {"metadata": {}, "spec": {"backup": {"stream": True}}, "status": status}
+    assert not backup_stream.wants_recorder(resource)
+    status["backupListing"] = owner.status["backupListing"]
+    assert backup_stream.wants_recorder(resource)
+
+
 def test_an_invalid_spec_holds_a_change_that_has_begun(owner):
     after(owner, "option", meanwhile={(Done, 2): partial(happen, owner, "typo")})
     owner.round()

@@ -28,11 +28,15 @@ DOUBT_SECONDS = 120.0
 
 
 def wants_recorder(resource: KubeObject) -> bool:
-    """Once the cluster is built. A pause does not end it, because it changes no member."""
+    """Once the cluster is built, and a round has seen to its backups.
+
+    The first backup would otherwise prune the snapshot that the recorder takes at the same time,
+    before a segment names it. A pause does not end the recorder, because that changes no member.
+    """
     backup, status = last_valid_spec(resource).get("backup"), resource.get("status", {})
     is_asked = isinstance(backup, dict) and backup.get("stream") not in (None, False)
     is_gone = status.get("phase") == "Destroyed" or "deletionTimestamp" in resource["metadata"]
-    return is_asked and "clusterID" in status and not is_gone
+    return is_asked and {"clusterID", "backupListing"} <= status.keys() and not is_gone
 
 
 def run_recorder(order: RoundOrder) -> RoundResult:
