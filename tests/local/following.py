@@ -96,7 +96,7 @@ WAYS = {
     "one member has a small quota": Way(question=WHICH_KEYS, code=1),
     "the database is nearly full": Way(question=WHICH_KEYS),
     "an alarm CORRUPT": Way(question="Is the member that etcd names the wrong one?", code=1),
-    "no user was named": Way(code=3),  # the login helps; the command is for a lost password
+    "no user was named": Way(code=2),  # it would ask for the password in a terminal
     "--unsafe-no-fsync": restarted("b"),
     "--strict-reconfig-check=false": restarted("b"),
     "--pre-vote=false": restarted("b"),

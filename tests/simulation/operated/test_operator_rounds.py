@@ -66,11 +66,12 @@ def test_a_new_recorder_starts_with_an_invalid_spec_and_prunes_nothing(owner, mo
 
 
 def test_the_first_recorder_waits_for_the_first_backup(owner):
-    status = {"clusterID": owner.status["clusterID"]}
-    resource = {"metadata": {}, "spec": {"backup": {"stream": True}}, "status": status}
-    assert not backup_stream.wants_recorder(resource)
-    status["backupListing"] = owner.status["backupListing"]
-    assert backup_stream.wants_recorder(resource)
+    owner.edit({"backup": {"stream": True}})
+    owner.round()
+    status = dict(owner.status)
+    assert backup_stream.wants_recorder({"metadata": {}, "status": status})
+    del status["backupListing"]
+    assert not backup_stream.wants_recorder({"metadata": {}, "status": status})
 
 
 def test_an_invalid_spec_holds_a_change_that_has_begun(owner):
