@@ -34,6 +34,8 @@ def run_examples(section, folder, run, before=None, variables=None):
         if line.startswith(ENDLESS):
             words, codes = ["--timeout", "6s", *words], (0, 124)
         code, output, errors = run(words)
+        if line == "undo":  # with --yes, it prints the command that names the event
+            code, output, errors = run(errors.split()[-3:])
         if code not in codes:
             failures.append(f"$ {line}\n{output[-600:]}{errors[-900:]}[{code}]")
             print(failures[-1])  # a later preparation may fail because of it

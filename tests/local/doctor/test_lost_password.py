@@ -137,7 +137,7 @@ async def test_the_printed_commands_set_a_password(binaries, tmp_path):
             await client.auth.grant_role("root", "root")
             await client.auth.enable()
         advice = folder.run("doctor", "--endpoints", url, "--user", "root:x", "-o", "json", code=1)
-        [command] = advice.document["findings"][0]["commands"]
+        _, command = advice.document["findings"][0]["commands"]  # the first one only logs in
         steps = folder.run(*command["argv"][1:], code=3).err
         steps = steps.replace("user passwd root", "user passwd root --interactive=false")
 
