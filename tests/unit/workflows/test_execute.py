@@ -214,6 +214,17 @@ def test_a_new_local_member_gets_the_given_port_and_a_free_one(file: Path) -> No
         assert urls == ("https://127.0.0.1:2500",)
 
 
+def test_a_new_local_member_gets_no_port_of_one_that_is_down(file: Path, monkeypatch) -> None:
+    wanted, _ = cluster_file.interpret(file.read_text(), file)
+    first = wanted.members[0]
+    used = [int(x.rpartition(":")[2]) for x in first.listen_client_urls + first.listen_peer_urls]
+    monkeypatch.setattr(members, "free_ports", lambda _: iter([*used, 2600, 2601]))
+    current = CurrentFile(file, file.read_text(), wanted, StateFolder(file.parent / "state"))
+    text = members.with_member(current, "etcd-3", None, None, None)
+    new = cluster_file.interpret(text, file)[0].member("etcd-3")
+    assert new.advertise_client_urls == ("https://127.0.0.1:2600",)
+
+
 @pytest.fixture
 def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def applied(site, agreed, *_):

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import dataclasses
 from functools import partial
+from itertools import chain
+from urllib.parse import urlsplit
 
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
 from etcdpilot.clusterfile.local_cluster import free_ports
@@ -79,7 +81,10 @@ def with_member(
         return file.text
     entry: dict[str, str | int | tuple[str, ...]] = {"name": name}
     if file.wanted.abilities.picks_ports:
-        free = (port for port in free_ports("127.0.0.1") if port not in (client_port, peer_port))
+        # Nothing listens on the ports of a member that is down.
+        urls = (x.listen_client_urls + x.listen_peer_urls for x in file.wanted.members)
+        taken = {client_port, peer_port, *(urlsplit(x).port for x in chain(*urls))}
+        free = (port for port in free_ports("127.0.0.1") if port not in taken)
         client_port = client_port or next(free)
         peer_port = peer_port or next(free)
     if host is None and file.wanted.abilities.needs_host:
