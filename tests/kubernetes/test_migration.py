@@ -44,5 +44,6 @@ def test_after_a_migration_kubeadm_upgrades_and_joins_with_the_new_members(
         joining = node.output_of("kubeadm token create --print-join-command")
         new.run(f"{joining} --control-plane --certificate-key {key}", timeout=2 * PATIENCE)
         cluster.settle(new)
-        cluster.wait_for(f"-n kube-system get pod kube-apiserver-{new.name}")
+        pod = f"pod/kube-apiserver-{new.name}"
+        cluster.wait_for(f"-n kube-system wait --for=jsonpath={{.status.hostIP}} {pod}")
         assert rules_of(site) == ["CONS-011"]
