@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 DIGEST = 32
-CHUNK = 1 << 20
+# After each chunk, the hash waits for Python's lock if another thread reads the pages.
+LARGEST_CHUNK, FEWEST_CHUNKS = 8 << 20, 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +53,9 @@ def read_trailer(path: Path, size: int = 0) -> Trailer:
         if not has_room_for_trailer(size):
             return Trailer(size, hashlib.file_digest(file, "sha256").digest(), b"", b"")
         digest = hashlib.sha256()
-        buffer = bytearray(CHUNK)
+        buffer = bytearray(min(size // FEWEST_CHUNKS, LARGEST_CHUNK))
         left = size - DIGEST
-        while left and (count := file.readinto(memoryview(buffer)[: min(left, CHUNK)])):
+        while left and (count := file.readinto(memoryview(buffer)[:left])):
             digest.update(memoryview(buffer)[:count])
             left -= count
         content = digest.digest()
