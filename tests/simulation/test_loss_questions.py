@@ -105,7 +105,7 @@ def test_a_history_can_be_chosen_although_clients_never_stop_writing(begin, monk
     on_terminal(monkeypatch, "Type a number", answer)
     result = user.type("repair --yes")
     assert (result.code, len(screens)) == (0, 2), result.text
-    assert "you are asked again" in screens[0] and "also covers" not in screens[0]
+    assert "you are asked again" in screens[0] and "is lost too" not in screens[0]
     assert "is lost too, even after you have answered" in screens[1]
 
 

@@ -69,7 +69,7 @@ def judge_delivery(life, target, ended, command, read_keys):
         life.require(f"{command} gives exactly the keys", keys == target.keys, detail)
         life.note(f"{target.form} is delivered")
         if target.item.timeline is not life.site.timeline and command == "kv undo":
-            life.require("an abandoned timeline is named", "earlier restore" in printed(ended))
+            life.require("an abandoned timeline is named", "older than a restore" in printed(ended))
 
 
 def export(life, target, options=""):

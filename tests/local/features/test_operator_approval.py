@@ -89,7 +89,7 @@ def resource(cluster: Restoring) -> OneResource:
 
 def test_a_restore_waits_for_its_digest_which_works_only_once(resource: OneResource):
     first = resource.round()
-    assert "1 key lost" in str(first["warnings"]) and "also covers" in str(first["warnings"])
+    assert "1 key lost" in str(first["warnings"]) and "is lost too" in str(first["warnings"])
     resource.cluster.run("kv", "put", "later still", "1")  # other counts, but the same digest
     assert resource.approve({"digest": "0" * 20}) == first and "later" in resource.listing()
     assert resource.approve(first)["state"] == "Done" and "later" not in resource.listing()

@@ -239,9 +239,11 @@ def test_upkeep_drills_the_chain_and_a_new_recorder_closes_its_gap(cluster):
 
 
 def test_a_timeline_that_a_restore_has_ended_is_not_taken_for_the_present_one(cluster):
-    assert "earlier restore" not in export(cluster, *MOMENT).err
+    assert "older than a restore" not in export(cluster, *MOMENT).err
     cluster.run("restore", "latest", "--yes-i-mean", "dev")
-    assert all("earlier restore" in export(cluster, *words).err for words in (SNAPSHOT, MOMENT))
+    assert all(
+        "older than a restore" in export(cluster, *words).err for words in (SNAPSHOT, MOMENT)
+    )
     export(cluster, "--at", datetime.now(UTC).isoformat(), code=2)
     listed = cluster.run("backup", "list", "-o", "json").document
     assert listed["latest"] in listed["abandoned"] and listed["periods"][0]["abandoned"]
