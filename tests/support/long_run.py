@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -36,20 +37,25 @@ class Part:
     folders: tuple[str, ...]
     processes: int
     guessed_seconds: float  # of a test function, in a file whose time was not measured
+    niceness: int = 0
 
 
 ON_KUBERNETES = (
     Part("pods", ("tests/kubernetes/pods/",), 1, 120),
     Part("kubeadm", ("tests/kubernetes/",), 1, 120),
 )
-ELSEWHERE = (
+# These never wait, so they fill the gaps in which the others do.
+WITHOUT_ETCD = (
+    Part("unit", ("tests/unit/", "tests/scenarios/"), 2, 0.5, niceness=7),
+    Part("simulation", ("tests/simulation/",), 2, 10, niceness=7),
+)
+WITH_ETCD = (
     Part("hosts", ("tests/hosts/",), 3, 80),
-    Part("unit", ("tests/unit/", "tests/scenarios/"), 2, 0.5),
-    Part("simulation", ("tests/simulation/",), 2, 10),
     Part("local", ("tests/",), 3, 30),
 )
+GROUPS = (ON_KUBERNETES, WITHOUT_ETCD, WITH_ETCD)
 # A file belongs to the first part that has its folder.
-PARTS = ON_KUBERNETES + ELSEWHERE
+PARTS = tuple(chain(*GROUPS))
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -92,7 +98,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
             parser.error(f"{selection} has no tests. Name a file, a folder, or one of {names}")
         files.update(selected)
     options.files = []
-    for parts in (ON_KUBERNETES, ELSEWHERE):  # each share has some of both, to run side by side
+    for parts in GROUPS:  # each share has some of each, to run side by side
         of_parts = sorted(file for file in files if part_of(file) in parts)
         options.files += share_of(expected_seconds(of_parts), *options.share)
     return options
@@ -150,13 +156,12 @@ class LongRun:
     extent: dict[str, str]
 
     def run(self) -> list[str]:
-        """Run Kubernetes, which mostly waits, beside the other parts. Name those that fail."""
+        """Run the groups side by side. Name the parts that fail."""
         # pytest gets Ctrl-C too, and needs time to remove its hosts and clusters.
         former_handler = signal.signal(signal.SIGINT, self.begin_no_more)
         try:
             with ThreadPoolExecutor() as pool:
-                on_kubernetes = pool.submit(self.run_in_order, ON_KUBERNETES)
-                return self.run_in_order(ELSEWHERE) + on_kubernetes.result()
+                return list(chain(*pool.map(self.run_in_order, GROUPS)))
         finally:
             signal.signal(signal.SIGINT, former_handler)
 
@@ -174,7 +179,8 @@ class LongRun:
     def run_part(self, part: Part, files: Sequence[str]) -> bool:
         """Run the files, and tell whether pytest ended without a failure."""
         print(f"== {part.name}", flush=True)
-        command = [sys.executable, "-m", "pytest", "-q", "--timeout=1800"]
+        command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q"]
+        command += [f"--timeout={2400 if part.niceness else 1800}"]
         command += ["-p", "tests.support.long_results", f"--results={LOG.absolute()}"]
         command += [f"--deadline={self.deadline}", "--continue-on-collection-errors"]
         processes = min(part.processes, len(files))
@@ -199,7 +205,7 @@ def save_times(results: Results) -> None:
 def summarize(results: Results, files: Sequence[str], broken_parts: Sequence[str]) -> int:
     """Print the failures, the reasons of skips and the counts. Return the exit code."""
     outcomes: dict[str, Outcome] = {}
-    for file in files:
+    for file in sorted(files):
         outcomes |= results.of_file(file)
     skips: Counter[str] = Counter()
     for test, outcome in outcomes.items():

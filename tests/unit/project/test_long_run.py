@@ -60,7 +60,7 @@ def test_one_summary_has_the_failures_of_all_parts_and_only_those_run_again(writ
 
 def test_ctrl_c_lets_pytest_end_and_prints_the_summary(write, capsys):
     interrupt = "os.kill(os.getppid(), signal.SIGINT); time.sleep(1)"
-    write("tests/unit/test_a.py", f"import os, signal, time\ndef test_it(): {interrupt}")
+    write("tests/hosts/test_a.py", f"import os, signal, time\ndef test_it(): {interrupt}")
     write("tests/local/test_later.py", "def test_it(): pass")
     assert long_run.main([]) == long_run.UNFINISHED
     assert "1 passed\nFiles not begun: 1\n" in capsys.readouterr().out
@@ -83,13 +83,14 @@ from lab.support.waits import until
 
 def test_it():
     os.mkdir("{own}" + os.environ["ETCDPILOT_SEED"])
-    until(lambda: os.path.exists("{other}7"), 120)
+    until(lambda: all(map(os.path.exists, ["a7", "b7", "c7"])), 120)
 """
 
 
-def test_kubernetes_runs_beside_the_rest_and_another_seed_cannot_continue_the_run(write):
-    write("tests/kubernetes/test_a.py", MEETING.format(own="a", other="b"))
-    write("tests/local/test_b.py", MEETING.format(own="b", other="a"))
+def test_the_groups_run_side_by_side_and_another_seed_cannot_continue_the_run(write):
+    write("tests/kubernetes/test_a.py", MEETING.format(own="a"))
+    write("tests/local/test_b.py", MEETING.format(own="b"))
+    write("tests/unit/test_c.py", MEETING.format(own="c"))
     assert long_run.main(["--seed=7"]) == 0
     with pytest.raises(SystemExit, match="leave out CONTINUE"):
         long_run.main(["--seed=8", "--continue"])
