@@ -128,7 +128,7 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     if failed:
         reason = f"no quorum: {described(failed)}"
         if quorum.holds:
-            reason = f"not fully: {described(failed)}, but a quorum still serves"
+            reason = f"not fully, because {described(failed)}; a quorum still serves"
         own = (each for each in findings if each.where in failed and each.severity.is_bad)
         return HealthAnswer.no(reason, (*own, *errors(NO_QUORUM)))
     if faults := errors(NO_QUORUM):

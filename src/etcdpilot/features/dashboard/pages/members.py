@@ -23,7 +23,6 @@ from etcdpilot.features.dashboard.pieces import (
     text_field,
 )
 from etcdpilot.model.advice import Command
-from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.knowledge import Known
 from etcdpilot.releases.local_binaries import has_own_directory
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -95,14 +94,13 @@ def add_form(cluster: WatchedCluster, wanted: ClusterSpec) -> Html:
 
 
 def upgrade_form(cluster: WatchedCluster, wanted: ClusterSpec) -> Html:
-    newest = str(NEWEST[0])
     version = text_field(
         "version",
         "Release of etcd",
         required=True,
-        placeholder=newest,
+        placeholder="X.Y.Z",
         pattern=r"\d+\.\d+\.\d+",
-        title_=f"Three numbers, such as {newest}",
+        title_="Three numbers with dots between them",
     )
     directory = None
     if wanted.abilities.runs_binaries_in_place:
