@@ -7,10 +7,10 @@ test after the deadline.
 from __future__ import annotations
 
 import json
-import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 from pathlib import Path
+from time import monotonic
 
 import pytest
 
@@ -72,7 +72,7 @@ def append(log: Path, **entry: object) -> None:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--results", type=Path, help="The log of outcomes.")
-    parser.addoption("--deadline", type=float, help="Begin no test after this Unix time.")
+    parser.addoption("--deadline", type=float, help="Begin no test after this monotonic time.")
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -106,7 +106,8 @@ class Recorder:
         items[:] = [item for item in items if earlier.outcome(item.nodeid).verdict != PASSED]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.when == "teardown" and time.time() > self.deadline:
+        # A fixture that outlives its test may simulate the time of day.
+        if report.when == "teardown" and monotonic() > self.deadline:
             self.session.shouldstop = "the time is up"
         if self.is_worker:
             return

@@ -68,13 +68,13 @@ def main(arguments: Sequence[str]) -> int:
     if earlier.extent not in ({}, extent):
         sys.exit(f"{LOG} is of a run with {earlier.extent}. Use those, or leave out CONTINUE.")
     append(LOG, extent=extent)
-    began = time.time()
+    began = time.monotonic()
     files = [file for file in options.files if not earlier.has_passed(file)]
     broken_parts = LongRun(files, began + 60 * options.minutes, extent).run()
     results = Results.read(LOG)
     if not options.full:
         save_times(results)
-    print(f"\nThe long tests, after {(time.time() - began) / 60:.0f} minutes of this run:")
+    print(f"\nThe long tests, after {(time.monotonic() - began) / 60:.0f} minutes of this run:")
     return summarize(results, options.files, broken_parts)
 
 
@@ -172,7 +172,7 @@ class LongRun:
         broken_parts = []
         for part in parts:
             files = [file for file in self.files if part_of(file) is part]
-            if files and time.time() < self.deadline and not self.run_part(part, files):
+            if files and time.monotonic() < self.deadline and not self.run_part(part, files):
                 broken_parts.append(part.name)
         return broken_parts
 
@@ -189,7 +189,7 @@ class LongRun:
         environment = os.environ | self.extent | {"ETCDPILOT_LONG": "1", "ETCDPILOT_QUICK": "0"}
         code = subprocess.call([*command, *files], env=environment)
         if code == pytest.ExitCode.INTERRUPTED:
-            return time.time() > self.deadline
+            return time.monotonic() > self.deadline
         return code in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
 
 

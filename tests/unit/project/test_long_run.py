@@ -77,6 +77,24 @@ def test_a_run_that_is_out_of_time_counts_what_is_left_and_is_no_success(write, 
     assert "4 not run, 2 passed\nFiles not begun: 1\n" in capsys.readouterr().out
 
 
+TRAVELLING = """
+import pytest, time_machine
+
+@pytest.fixture(scope="module", autouse=True)
+def next_century():
+    with time_machine.travel("2100-01-01"):
+        yield
+
+def test_1(): pass
+def test_2(): pass
+"""
+
+
+def test_a_simulated_clock_does_not_use_up_the_minutes(write):
+    write("tests/simulation/test_a.py", TRAVELLING)
+    assert long_run.main(["--minutes=60"]) == 0
+
+
 MEETING = """
 import os
 from lab.support.waits import until
