@@ -77,12 +77,15 @@ def rebuild_from_a_deleted_database(site):
 
 def empty_a_repaired_member_and_a_second_one(site, *login):
     """The repaired member starts under its first ID, which the cluster has removed."""
-    _, repaired, second = site.hosts
+    survivor, repaired, second = site.hosts
     site.stop(repaired)
     repaired.run(WIPE)
     until(lambda: site.etcdctl(f"{shlex.join(login)} put between x"), 60)
     site.repair(*login)
-    since = len(repaired.journal("etcd"))
+    since, before_loss = len(repaired.journal("etcd")), len(survivor.journal("etcd"))
+    site.stop(repaired, second)
+    # A leader's heartbeat would make the empty member panic before it hears of its removal.
+    until(lambda: "lost leader" in survivor.journal("etcd")[before_loss:], 60)
     site.restart_after(WIPE, repaired, second)
     until(lambda: "permanently removed" in repaired.journal("etcd")[since:], 60)
 
