@@ -2,6 +2,7 @@
 
 When a machine loses power or its network, nothing closes its connections. The metric
 `etcd_network_active_peers` of the other members counts them until TCP gives up, minutes later.
+A member can also count a connection twice, and then goes on listing a peer that has stopped.
 """
 
 import asyncio
@@ -27,15 +28,17 @@ async def unheard(
     pages: Mapping[Endpoint, MemberMetrics],
     connection: ClusterConnection,
 ) -> frozenset[str]:
-    """Those of these IDs that the leader lists as connected, and does not hear. Empty if the leader
-    cannot be asked: followers do not talk to each other."""
-    for endpoint, page in pages.items():
-        listed = frozenset(each for each in suspects if dict(page.connected).get(each))
-        if page.is_leader and listed:
-            if listed <= UNHEARD.get():
-                return listed
-            return await unheard_by(endpoint, page, listed, connection)
-    return frozenset()
+    """Those of these IDs that a member lists as connected, and that no leader hears. Empty if no
+    leader can be asked: followers do not talk to each other."""
+    connected = {peer for page in pages.values() for peer, is_on in page.connected if is_on}
+    listed = frozenset(connected.intersection(suspects))
+    leaders = {endpoint: page for endpoint, page in pages.items() if page.is_leader}
+    if not (listed and leaders):
+        return frozenset()
+    if listed <= UNHEARD.get():
+        return listed
+    listening = (unheard_by(at, page, listed, connection) for at, page in leaders.items())
+    return listed.intersection(*await asyncio.gather(*listening))
 
 
 async def unheard_by(
