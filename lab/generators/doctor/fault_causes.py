@@ -114,12 +114,12 @@ async def stalling_machine(cluster: RawCluster, client: CoreClient) -> None:
             member.pause()
             await asyncio.sleep(0.03)
             member.go_on()
-            await asyncio.sleep(0.03)
+            await asyncio.sleep(0.004)  # few syncs, or less than a hundredth would be slow
 
     stalling = asyncio.create_task(stall())
     try:
-        for number in range(600):
-            await client.kv.put("written", str(number))
+        for number in range(400):
+            await client.at(member.client_url).kv.put("written", str(number))
     finally:
         stalling.cancel()
         member.go_on()
@@ -264,10 +264,17 @@ async def other_value(cluster: RawCluster, client: CoreClient) -> None:
     await started_again(cluster, member)
 
 
+async def put_on_disk(cluster: RawCluster, client: CoreClient, key: str, size: int) -> None:
+    """etcd learns its size only at a commit, which a hash forces. Quick writes would overshoot."""
+    await client.kv.put(key, b"x" * size)
+    for member in cluster.members.values():
+        await client.at(member.client_url).maintenance.hash()
+
+
 async def full(cluster: RawCluster, client: CoreClient) -> None:
     try:
         for number in range(64):
-            await client.kv.put(f"fill/{number}", b"x" * MIB)
+            await put_on_disk(cluster, client, f"fill/{number}", MIB)
     except OutOfSpace:
         return
     raise AssertionError("the database was not full")
@@ -277,7 +284,7 @@ async def nearly_full(cluster: RawCluster, client: CoreClient) -> None:
     number = 0
     while (await client.maintenance.status()).db_size < 25 * MIB:
         number += 1
-        await client.kv.put(f"fill/{number}", b"x" * (MIB // 2))
+        await put_on_disk(cluster, client, f"fill/{number}", MIB // 2)
 
 
 async def small_quota(cluster: RawCluster, client: CoreClient) -> None:
