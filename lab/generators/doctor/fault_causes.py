@@ -114,11 +114,11 @@ async def stalling_machine(cluster: RawCluster, client: CoreClient) -> None:
             member.pause()
             await asyncio.sleep(0.03)
             member.go_on()
-            await asyncio.sleep(0.004)  # few syncs, or less than a hundredth would be slow
+            await asyncio.sleep(0.001)  # few syncs, or less than a hundredth would be slow
 
     stalling = asyncio.create_task(stall())
     try:
-        for number in range(400):
+        for number in range(250):
             await client.at(member.client_url).kv.put("written", str(number))
     finally:
         stalling.cancel()
