@@ -116,17 +116,41 @@ async def change_list(
 ) -> None:
     """Repeat a change of the member list until it is done, and show why etcd still rejects it.
 
-    For a few seconds after another change, the reason is `unhealthy cluster`.
+    For a few seconds after another change, the reason is `unhealthy cluster`. A member that has
+    missed the return of a peer says so for good (etcd issue 14523), so then the others are asked.
     """
+    began = context.clock.monotonic()
 
     async def changed() -> str:
         """Make the change, unless the member list shows that it is done already."""
-        if not is_done(await entries(context.connection)):
+        listed = await entries(context.connection)
+        if is_done(listed):
+            return ""
+        try:
             await change(context.connection.client().cluster)
+        except NotYet as error:
+            if UNHEALTHY in error.summary and context.clock.monotonic() - began > SETTLING:
+                for voter in await answering_voters(listed, context.connection):
+                    with suppress(NotYet, Unavailable):
+                        await change(voter)
+                        return ""
+            raise
         return ""
 
     passing = (NotYet, UnknownOutcome)
     await until(changed, context.clock, PATIENCE, passing=passing, pause=0.2, show=show)
+
+
+async def answering_voters(
+    listed: tuple[MemberEntry, ...], connection: ClusterConnection
+) -> list[Cluster]:
+    """Return the cluster API of each listed voter that answers, and follows a leader."""
+    voters = {entry.id for entry in listed if not entry.is_learner}
+    return [
+        connection.client().at(connection.endpoints[name]).cluster
+        for name, status in (await ask(connection)).answers.items()
+        if status.member_id in voters and status.leader and name in connection.endpoints
+    ]
 
 
 async def end_completed_downgrade(connection: ClusterConnection) -> None:
