@@ -170,8 +170,8 @@ async def agree_to(folder: Folder, finding: dict[str, Any], code: int) -> Ended 
     if command is None or command["placeholders"] or (command["argv"] or [""])[0] != "etcdpilot":
         return None
     words = command["argv"][1:]
-    if words[0] == "doctor":  # a closer look shows the same finding again
-        code = int(finding["severity"] in ("critical", "error")) or code
+    if words[0] == "doctor" and not code:  # a closer look shows the same finding again
+        code = int(finding["severity"] in ("critical", "error"))
     asks = "--yes" in (await run(folder, *words, "--help")).out
     return await run(folder, *words, *(["--yes"] if asks else []), code=code)
 
