@@ -41,6 +41,16 @@ class Namespace:
     def kubectl(self, *words: str, stdin: str = "", check: bool = True) -> str:
         return self.playground.kubectl("-n", self.name, *words, stdin=stdin, check=check)
 
+    def kill_pods(self, *selection: str) -> None:
+        """Wait until they are gone. kubectl itself may wait for a successor of the same name."""
+        ids = set(self.kubectl("get", "pods", *selection, "-ojsonpath={..metadata.uid}").split())
+        assert ids, selection
+        self.kubectl("delete", "pods", *selection, "--grace-period=1", "--wait=false")
+        deadline = time.monotonic() + PATIENCE
+        while any(pod["metadata"]["uid"] in ids for pod in self.list("pods")):
+            assert time.monotonic() < deadline, f"a deleted pod stays:\n{self.describe()}"
+            time.sleep(0.2)
+
     def apply(self, *objects: dict[str, Any]) -> None:
         self.kubectl("apply", "-f", "-", stdin="\n".join(map(json.dumps, objects)))
 

@@ -137,7 +137,7 @@ class GuidedCluster(Operated):
         claims = [self.claim_of(member) for member in members]
         self.namespace.kubectl("delete", "pvc", *claims, "--wait=false")
         pods = (f"{self.name}-{member}-0" for member in members)
-        self.namespace.kubectl("delete", "pod", *pods, "--grace-period=1")
+        self.namespace.kill_pods(*pods)
 
     def is_kept_down(self, member: str) -> bool:
         pod = self.namespace.get("pod", f"{self.name}-{member}-0")

@@ -91,7 +91,7 @@ def test_an_evicted_member_comes_back_as_itself_and_the_budget_protects_the_othe
 def test_the_cluster_comes_back_by_itself_when_all_pods_are_deleted(cluster: PodCluster) -> None:
     ids = cluster.ids()
     with cluster.writer(keeps_quorum=False):
-        cluster.namespace.kubectl("delete", "pods", "-l", MEMBERS, "--grace-period=1")
+        cluster.namespace.kill_pods("-l", MEMBERS)
         cluster.namespace.wait_until_ready(3, MEMBERS)
     assert cluster.ids() == ids
 

@@ -61,7 +61,7 @@ class ClusterWithData(PodCluster):
 
     def lose_volume(self, member: str) -> None:
         self.namespace.kubectl("delete", "pvc", self.claim_of(member), "--wait=false")
-        self.namespace.kubectl("delete", "pod", f"prod-{member}-0", "--grace-period=1")
+        self.namespace.kill_pods(f"prod-{member}-0")
 
     def helpers(self) -> list[Any]:
         return list(self.namespace.list("pods", "app.kubernetes.io/component=helper"))
