@@ -183,6 +183,7 @@ def test_a_backup_is_restored_although_the_command_is_killed(
     cluster.wait_for("create configmap in-backup")
     laptop.run("backup", "save", "etcd.db", "--host", node.address)
     cluster.kubectl("create configmap too-late")
+    cluster.kubectl("create configmap stays-missing")  # otherwise --only-missing has nothing to do
     version = "get configmap too-late -o jsonpath={.metadata.resourceVersion}"
     revision, before = int(cluster.kubectl(version)), manifests_of([node])
 
@@ -196,7 +197,7 @@ def test_a_backup_is_restored_although_the_command_is_killed(
 
     way = printed_way_back(restored.stdout)
     instead = re.search(r"etcdpilot (backup diff .*)", site.run(*way.keys, code=3).stderr)[1]
-    assert "/registry/configmaps/default/too-late" in site.run(*shlex.split(instead)).stdout
+    assert "/registry/configmaps/default/stays-missing" in site.run(*shlex.split(instead)).stdout
     site.run(*way.restore, "--yes", timeout=2 * PATIENCE)
     assert int(cluster.kubectl(version)) == revision
     assert manifests_of([node]) == before and site.has_nothing_to_do()
