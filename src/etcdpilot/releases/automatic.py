@@ -69,7 +69,7 @@ def choose_version() -> Version:
     network, the newest one: `apply` must find it later."""
     if names_one_release():
         return from_mirror().version
-    if found := newest_suitable(cached()):
+    if found := newest_suitable([*cached(), *on_path()]):
         return found.version
     try:
         if os.environ.get(ARCHIVE):
