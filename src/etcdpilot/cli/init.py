@@ -111,14 +111,16 @@ def release_for(etcd_dir: str) -> Version:
         from etcdpilot.releases.local_binaries import named
 
         return named(etcd_dir, for_hosts=True).version
-    from etcdpilot.model.etcd.releases import NEWEST
+    from etcdpilot.model.etcd.releases import NEWEST, warnings_when_building
     from etcdpilot.releases.automatic import choose_version
 
     version = choose_version()
-    if version.line < NEWEST[0].line:
+    defects = warnings_when_building(version)
+    warn(*defects)
+    if defects or version.line < NEWEST[0].line:
         click.echo(
-            f"The cluster file uses etcd {version}. For a newer release, repeat the command with:\n"
-            f"    --etcd-version {NEWEST[0]}",
+            f"The cluster file uses etcd {version}. If this machine can download the recommended "
+            f"release, repeat the command with:\n    --etcd-version {NEWEST[0]}",
             err=True,
         )
     return version

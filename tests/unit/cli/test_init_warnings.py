@@ -5,7 +5,7 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.etcd.releases import TESTED
+from etcdpilot.model.etcd.releases import NEWEST, TESTED
 from etcdpilot.model.etcd.versions import Version
 from lab.hosts.etcd_binaries import BUILT
 
@@ -32,6 +32,13 @@ def test_a_chosen_release_that_was_not_tested_is_named_with_the_tested_one(newer
     chosen = Version(3, 6, tested.patch + newer_by)
     monkeypatch.setattr("etcdpilot.releases.automatic.choose_version", lambda: chosen)
     assert (f"--etcd-version {tested}" in warnings_of(3)) == bool(newer_by)
+
+
+@pytest.mark.parametrize(("chosen", "warns"), [(Version(3, 5, 30), True), (NEWEST[0], False)])
+def test_known_defects_of_the_chosen_release_are_named_before_apply(chosen, warns, monkeypatch):
+    monkeypatch.setattr("etcdpilot.releases.automatic.choose_version", lambda: chosen)
+    said = warnings_of(3)
+    assert ("known defects" in said) == (f"--etcd-version {NEWEST[0]}" in said) == warns
 
 
 def test_the_releases_that_are_called_tested_are_those_of_the_lab():
