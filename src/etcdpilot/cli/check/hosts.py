@@ -57,8 +57,8 @@ def as_text(report: HostReport) -> str:
 
     parts = []
     if report.hosts:
-        head = ("host", "cores", "memory", "disk", "free", "fsync p99", "clock")
-        parts.append(columns(head, [host_row(host) for host in report.hosts]))
+        of_hosts = ("host", "cores", "memory", "disk", "free", "fsync p99", "clock")
+        parts.append(columns(of_hosts, [host_row(host) for host in report.hosts]))
     if report.links:
         rows = [
             (
@@ -69,7 +69,9 @@ def as_text(report: HostReport) -> str:
             )
             for link in report.links
         ]
-        parts.append(columns(("from", "to", "round trip", "loss"), rows))
+        width = 4 if any(link.loss is not None for link in report.links) else 3
+        head = ("from", "to", "round trip", "loss")[:width]
+        parts.append(columns(head, [row[:width] for row in rows]))
     for group in folded(report.findings):
         remedies = dict.fromkeys(finding.remedy for finding in group.alike)
         parts.append(finding_text(replace(merged(group.alike), remedy=Remedy(*remedies))))

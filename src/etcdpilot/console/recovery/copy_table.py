@@ -159,6 +159,6 @@ def conclusion_about(used: Survivor, collector: SurvivorCollector) -> str:
     if not collector.old.id:
         return ""
     return (
-        f"Writes that were acknowledged after raft index {used.index} but did not reach "
-        f"{used.name} are lost. It is not possible to find out how many."
+        f"Writes that were acknowledged but did not reach {used.name} are lost. "
+        "It is not possible to find out how many."
     )
