@@ -223,7 +223,7 @@ def test_an_answer_on_a_terminal_does_not_cover_writes_until_the_members_stop(be
         user.world.ledger.consent = consent_of(user.world, "repair", answer, ())
         keyboard.screen.write("\n")
         ways = re.split(r"\n  \d\. ", shown.rpartition("\n? ")[2])
-        return next(f"{at}\n" for at, way in enumerate(ways) if "--member etcd-1" in way)
+        return next(f"{at}\n" for at, way in enumerate(ways) if "eep the data of etcd-1" in way)
 
     monkeypatch.setattr(Keyboard, "isatty", lambda _: True)
     monkeypatch.setattr(Keyboard, "readline", choose)

@@ -60,7 +60,7 @@ def test_without_any_data_no_refusal_advises_a_recovery(begin, command):
 def test_refusals_and_upkeep_name_repair_where_it_does_the_job(begin, command):
     user = broken(begin(), "wipe")
     advice = user.type(command).text.partition("Next step:")[2]
-    assert advice.splitlines()[0].endswith("etcdpilot repair")
+    assert re.match(r" Repair the cluster\. [^:]+:\s+etcdpilot repair$", advice, re.MULTILINE)
     assert user.type("repair --yes").code == 0
     assert document_of(user, "doctor")["next_step"] is None
 

@@ -60,6 +60,9 @@ def expiring_at_patroni(user):
     days_later(38)(user)
 
 
+REPAIR = "etcdpilot repair"
+# Only `pki rescue --new-ca` replaces a CA whose key is lost.
+SINGLE_REPAIR = re.compile(r"etcdpilot (recover (nospace|quorum)|pki rescue(?! --new-ca))")
 EXTERNAL = {"origin": "external", "tls": "given"}
 OF_MEMBERS = {
     "a member is stopped": faults("stop"),
@@ -126,7 +129,7 @@ def words(text):
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
+def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case, tmp_path):
     variant, cause = CASES[case]
     user = begin(**variant)
     cause(user)
@@ -140,15 +143,18 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
     assert [status["worst"][each] for each in same] == [first[each] for each in same]
     said = user.type("status").text
     assert said.startswith("✗") and f"[{first['rule']}]" in said
-    if "Next step: Repair the cluster." in said:  # in place of the commands that JSON has
+    is_repaired = "Next step: Repair the cluster." in said  # in place of the commands that JSON has
+    remedy = REPAIR if is_repaired else SINGLE_REPAIR.sub(REPAIR, first["remedy"])
+    commands = [("repair",)] if is_repaired else advice.suggestions(remedy)[:1]
+    if is_repaired:
         assert diagnosis["next_step"]["kind"] != "task" and "etcdpilot repair" in said
     else:
-        assert words(first["remedy"]) in words(said)
-        assert advice.suggestions(said)[:1] == advice.suggestions(first["remedy"])[:1], said
+        assert words(remedy) in words(said)
+        assert advice.suggestions(said)[:1] == commands, said
 
     kind, view = on_the_dashboard(user)
     assert kind == "bad" and re.findall(r"\b[A-Z]+-?\d+\b", view)[0] == first["rule"], view
-    assert words(first["remedy"]) in words(view)
+    assert words(remedy) in words(view)
 
     repairs_nothing = "--only compare" if first["rule"] == "BAK-001" else "--only backup"
     upkeep = user.type(f"upkeep run {repairs_nothing} --only doctor")
@@ -157,7 +163,11 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
         return
     assert upkeep.code == 1
     problems = upkeep.text.rpartition(" you:\n")[2]
-    assert advice.suggestions(problems)[:1] == advice.suggestions(first["remedy"])[:1]
+    assert advice.suggestions(problems, complete=is_repaired)[:1] == commands, problems
+    screen = user.type(f"doctor --details --report {tmp_path}/report.md").text
+    report = (tmp_path / "report.md").read_text()
+    assert words(remedy) in words(report)
+    assert not SINGLE_REPAIR.search(" ".join((said, view, problems, screen, report)))
 
 
 @pytest.mark.parametrize("case", OF_MEMBERS)

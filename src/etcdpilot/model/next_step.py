@@ -30,8 +30,8 @@ DISCARDING = ("member replace", "member remove")
 # Code that knows only one fault advises this. Where the next step is known, it takes its place.
 REPAIR = Command("repair")
 ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
-# These are single repairs. Errors advise `repair` instead. Their `next_step` has the command.
-SINGLE_REPAIRS = {Command("recover nospace"), Command("pki rescue")}
+# People are told to run `repair` in place of these. `next_step` in JSON has them.
+SINGLE_REPAIRS = ("recover nospace", "recover quorum", "pki rescue")
 USE_REPAIR = "Repair the cluster: " + REPAIR
 NO_SAFE_REJOIN = (
     "Beside a single voter, a rejoin races with the start script, and can cost the quorum."
@@ -293,6 +293,11 @@ def is_repairable(step: NextStep | None) -> bool:
 def names_repair(advice: Advice) -> bool:
     """Tell whether one of the commands in this advice is `etcdpilot repair`."""
     return any(command.verb == "repair" for command in Remedy(advice).commands)
+
+
+def names_single_repair(advice: Advice) -> bool:
+    """Tell whether one of the commands in this advice is one of the SINGLE_REPAIRS."""
+    return any(command.verb in SINGLE_REPAIRS for command in Remedy(advice).commands)
 
 
 def is_by_hand(step: NextStep) -> bool:

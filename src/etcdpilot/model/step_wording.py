@@ -14,7 +14,6 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     REPAIR,
     RESTORES,
-    SINGLE_REPAIRS,
     ManualTask,
     NextStep,
     Question,
@@ -23,6 +22,7 @@ from etcdpilot.model.next_step import (
     cautions_in,
     first_repair,
     is_by_hand,
+    names_single_repair,
     next_action,
     notes_in,
 )
@@ -112,8 +112,9 @@ def add_step(error: EtcdpilotError, step: NextStep, failed: Command) -> None:
         cause = f"{place}: {step.cause.what}" if isinstance(step, Repair) else None
         lead = "By hand: " if is_by_hand(step) else "Next step: "
         error.advice = Remedy(kept, cause, lead + step.remedy)
-    commands = set(error.advice.commands)
-    if commands and is_by_hand(step) and commands <= SINGLE_REPAIRS & set(step.remedy.commands):
+    advised = {each.words for each in error.advice.commands}
+    is_in_step = advised <= {each.words for each in step.remedy.commands}
+    if is_in_step and is_by_hand(step) and names_single_repair(error.advice):
         error.advice = Remedy(notes_in(error.advice), "Next step: " + next_action(step))
     error.next_step = step
 

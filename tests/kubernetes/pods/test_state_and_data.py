@@ -59,7 +59,7 @@ def test_a_lost_quorum_comes_back_from_the_survivor_with_every_write(
         )
         cluster.lose_volume("etcd-1")
         kept = cluster.claim_of("etcd-2")
-        assert "etcdpilot recover quorum" in cluster.run("apply", "--yes", code=3)
+        assert "etcdpilot repair" in cluster.run("apply", "--yes", code=3)
         assert f"pvc/{kept}" in cluster.run("recover", "quorum", *CONFIRMED)
         cluster.wait_until_healthy()
     assert (cluster.namespace.volume_of(kept)).exists()

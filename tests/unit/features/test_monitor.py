@@ -259,7 +259,7 @@ def test_an_alarm_and_its_remedy_are_exported() -> None:
     text = exported(cluster_evidence(alarms=Known((Alarm(2, AlarmType.NOSPACE),))))
     assert 'etcdpilot_alarms{cluster="c1",type="NOSPACE"} 1.0' in text
     assert 'code="DATA-005",member="m2"' in text
-    assert "etcdpilot recover nospace" in text
+    assert "allow writes again: etcdpilot repair" in text
 
 
 def test_a_finding_has_the_title_of_its_code() -> None:

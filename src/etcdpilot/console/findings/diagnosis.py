@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.findings.member_blocks import block_texts
-from etcdpilot.console.findings.status import left_to_do, next_step_text, notes_text, quorum_text
+from etcdpilot.console.findings.status import next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_events import side_notes
 from etcdpilot.diagnosing.summary.effects import effect_of, is_cause_unknown
@@ -22,6 +22,7 @@ from etcdpilot.model.code_names import NO_MEMBER_ANSWERS, NO_QUORUM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, ManualTask, is_repairable, next_action
+from etcdpilot.model.printed_advice import left_to_do
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import (
     FindingGroup,

@@ -58,8 +58,8 @@ def markdown_report(diagnosis: Diagnosis) -> str:
     for finding in diagnosis.findings:
         parts.append(f"## {heading(finding)}")
         parts += [text for text in (finding.what, finding.why) if text]
-        if finding.remedy:
-            parts.append(f"**What to do:** {shown(finding.remedy)}")
+        if advice := diagnosis.advice_for(finding):
+            parts.append(f"**What to do:** {shown(advice)}")
     for block in evidence_blocks(evidence):
         parts.append("\n".join(f"    {line}" for line in block))
     rows = [HEADS, ("---",) * len(HEADS)]
@@ -96,7 +96,7 @@ def html_report(diagnosis: Diagnosis) -> str:
         f"<h1>{escape(clean(title(evidence)))}</h1>",
         f"<p>{escape(counted(diagnosis))}; {escape(quorum_text(diagnosis.quorum))}</p>",
         f"<ul>{answers}</ul>",
-        *(html_finding(each) for each in diagnosis.findings),
+        *(html_finding(each, diagnosis.advice_for(each)) for each in diagnosis.findings),
         *(html_block(each) for each in evidence_blocks(evidence)),
         "<h2>Members</h2>",
         f"<table><tr>{head}</tr>{rows}</table>",
@@ -127,12 +127,12 @@ def html_row(cells: tuple[str, ...]) -> str:
     return "<tr>" + "".join(f"<td>{escape(clean(cell))}</td>" for cell in cells) + "</tr>"
 
 
-def html_finding(finding: Finding) -> str:
+def html_finding(finding: Finding, advice: Advice) -> str:
     """Return a finding as a section of HTML, whose class is its severity."""
     severity = finding.severity.value
     paragraphs = [finding.what, finding.why]
     text = "".join(f"<p>{marked_up(each)}</p>" for each in paragraphs if each)
-    remedy = f"<p><b>What to do:</b> {marked_up(finding.remedy)}</p>" if finding.remedy else ""
+    remedy = f"<p><b>What to do:</b> {marked_up(advice)}</p>" if advice else ""
     where = escape(clean(finding.where))
     return (
         f'<section class="{severity}"><p><span class="label">{severity.capitalize()}: {where}</span> '

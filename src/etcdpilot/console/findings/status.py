@@ -8,22 +8,16 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import FileEdit, Rejoin
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
-    ManualTask,
     NextStep,
-    Question,
-    covers,
-    is_by_hand,
     next_action,
-    notes_in,
 )
+from etcdpilot.model.printed_advice import left_to_do, notes_of
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size
 
@@ -123,32 +117,13 @@ def findings_text(status: Status) -> str:
     return "\n".join(filter(None, lines)) + (MORE if others else "")
 
 
-def left_to_do(finding: Finding, step: NextStep | None, manager: Manager) -> Remedy:
-    """Leave out the commands that `repair` makes needless. It runs none of kubeadm or k3s."""
-    if step is None or manager.owns_members or not covers(step, finding):
-        return Remedy(finding.remedy)
-    notes = notes_in(finding.remedy)
-    diffs = [each for each in notes.edits if isinstance(each, FileEdit)]  # they show the cause
-    if any(isinstance(each, Rejoin) for each in notes.edits):  # it needs fewer than a person does
-        diffs = [each for each in diffs if each in step.remedy.edits]
-    own = None if finding.remedy == step.remedy else notes
-    return Remedy(own, *(each.wording for each in diffs), edits=notes.edits)
-
-
 def next_step_text(step: NextStep) -> str:
     return wrapped("Next step: ", next_action(step))
 
 
 def notes_text(step: NextStep) -> str:
-    """Show the cautions of a step, and the answers that only a person can carry out."""
-    if not is_by_hand(step):
-        return ""
-    lines = notes_in(step.remedy).lines()
-    if isinstance(step, Question):
-        tasks = (each.remedy for each in step.answers if isinstance(each, ManualTask))
-        cautions = [line for line in lines if line not in Remedy(step.text).lines()]
-        lines = [*Remedy(f"`repair` will ask: {step.text}", *tasks).lines(), *cautions]
-    return wrapped("Note: ", Remedy(*dict.fromkeys(lines))) if lines else ""
+    notes = notes_of(step)
+    return wrapped("Note: ", notes) if notes else ""
 
 
 def headline(finding: Finding) -> str:

@@ -98,8 +98,8 @@ def doctor_result(diagnosis: Diagnosis) -> TaskResult:
     errors = [each for each in findings if each.severity.is_bad]
     warnings = [each for each in findings if each.severity is Severity.WARNING]
     if errors:
-        remedy = ending_with_repair(errors[0].remedy, diagnosis.next_step)
-        errors[0] = errors[0].reworded(remedy)
+        errors = [each.reworded(diagnosis.advice_for(each)) for each in errors]
+        errors[0] = errors[0].reworded(ending_with_repair(errors[0].remedy, diagnosis.next_step))
     troubles = tuple(map(Trouble.of, (*errors, *warnings)))
     skipped = tuple(skipped_checks(diagnosis))
     if errors:

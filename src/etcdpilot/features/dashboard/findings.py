@@ -39,7 +39,9 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
     findings = group.alike
     rule, severity = findings[0].rule, findings[0].severity.value
     title = title_of(findings[0])
-    remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
+    diagnosis = cluster.present_diagnosis
+    advice = (diagnosis.advice_for(each) if diagnosis else Remedy(each.remedy) for each in findings)
+    remedies = dict.fromkeys(filter(None, advice))
     places = ", ".join(dict.fromkeys(each.where for each in findings if each.where != CLUSTER))
     accepted = {each.key for each in cluster.open_problems.accepted}
     remark = ", accepted" if Trouble.of(findings[0]).key in accepted else ""

@@ -208,7 +208,7 @@ def of_findings(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
                 each.where,
                 SEVERITIES[each.severity],
                 EXPLANATIONS[each.rule].title if each.rule in EXPLANATIONS else each.rule,
-                " ".join(shown(each.remedy).split()),
+                " ".join(shown(look.diagnosis.advice_for(each)).split()),
             ): 1
             for each in findings
         },

@@ -209,7 +209,7 @@ FINDINGS: dict[str, Explanation] = {
         "The CA has expired or expires soon",
         "The certificate of the CA expires in less than a year, or has expired.",
         "After that day, no certificate that it signed is accepted, even if the certificate itself is valid for longer.",
-        "Replace it in time with `etcdpilot pki rotate-ca`. If it has expired: `etcdpilot pki rescue --new-ca`.",
+        "Replace it in time with `etcdpilot pki rotate-ca`. If it has expired: `etcdpilot repair`.",
     ),
     "TLS-003": Explanation(
         "A name or address is missing from the certificate",

@@ -6,8 +6,9 @@ from dataclasses import field
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.printed_advice import whole_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.membership import Quorum
 
@@ -36,3 +37,7 @@ class Diagnosis:
     def is_bad(self) -> bool:
         """Tell whether any finding is an error or critical."""
         return any(finding.severity.is_bad for finding in self.findings)
+
+    def advice_for(self, finding: Finding) -> Remedy:
+        """Return what to tell a person who reads this finding by itself."""
+        return whole_advice(finding, self.next_step, self.evidence.manager)

@@ -17,6 +17,7 @@ from etcdpilot.model.next_step import (
     ManualTask,
     NextStep,
     Repair,
+    names_single_repair,
 )
 from etcdpilot.model.step_wording import in_words_of_cause, worded_for
 
@@ -162,7 +163,9 @@ async def step_after(
     async with open_cluster(wanted, cluster.state) as context:
         with suppress(TimeoutError):
             status = await asyncio.wait_for(status_of_cluster(context), scaled(GLANCE_SECONDS))
-            if status.healthy or (status.is_missing and not isinstance(error, Refused)):
+            # A status does not see certificates that only stop the next start.
+            is_healthy = status.healthy and not names_single_repair(error.advice)
+            if is_healthy or (status.is_missing and not isinstance(error, Refused)):
                 return None
         from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 

@@ -492,16 +492,17 @@ def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Rep
     if recovery is None or recovery.verb not in RECOVERIES:
         return
 
-    def again_with(option: Option) -> Repair:
+    def again_with(option: Option, label: str) -> Repair:
         """Return the refused repair, with this option added to its recovery command."""
         command = recovery.plus("{}", option)
-        return replace(
-            repair, remedy=Remedy(command), command=command, is_offered=True, options=(option,)
-        )
+        remedy = Remedy(label, command)
+        return replace(repair, remedy=remedy, command=command, is_offered=True, options=(option,))
 
     if topic is not Topic.HISTORY:
-        yield replace(again_with(ACCEPT_LOSS), shown_loss=refusal.lost)
+        answer = again_with(ACCEPT_LOSS, "Rebuild the cluster without these writes:")
+        yield replace(answer, shown_loss=refusal.lost)
         return
     shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
     for copy in shown:
-        yield replace(again_with(("--member", copy.name)), consent=Consent(shown=shown))
+        answer = again_with(("--member", copy.name), f"Keep the data of {copy.name}:")
+        yield replace(answer, consent=Consent(shown=shown))

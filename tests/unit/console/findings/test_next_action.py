@@ -1,6 +1,6 @@
 """A diagnosis has one next action, and manual steps only where `repair` cannot act."""
 
-from etcdpilot.console.findings.status import left_to_do, next_step_text, notes_text
+from etcdpilot.console.findings.status import next_step_text, notes_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
 from etcdpilot.model.errors import ClusterFailed
@@ -13,6 +13,7 @@ from etcdpilot.model.next_step import (
     Topic,
     ending_with_repair,
 )
+from etcdpilot.model.printed_advice import left_to_do
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.step_wording import add_step
 
