@@ -105,7 +105,7 @@ def test_a_run_does_what_is_due_and_the_next_one_does_not_repeat_it(dev: Folder)
 def test_a_problem_is_shown_until_it_is_gone(dev: Folder) -> None:
     os.kill(dev.members()["etcd-2"], signal.SIGKILL)
     ended = dev.run("upkeep", "run", code=1)
-    assert "1 problem needs you" in ended.out and "etcdpilot apply" in ended.out
+    assert "1 problem needs you" in ended.out and "etcdpilot repair" in ended.out
     assert dev.run("upkeep", "status", code=1).out.count("The member is down") == 1
     dev.run("apply", "--yes")
     assert " is left." in dev.run("upkeep", "run").out
