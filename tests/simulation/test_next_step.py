@@ -86,6 +86,11 @@ def test_a_repair_is_resumed_if_the_quorum_was_lost_while_its_plan_waited(begin,
     assert why_unhealthy(user) == ""
 
 
+def test_a_dry_run_without_steps_names_its_cluster_and_the_quorum(begin):
+    said = broken(begin(), "lose lose lose").type("up --dry-run").text
+    assert re.search(r"^prod: no steps +now no quorum", said, re.MULTILINE), said
+
+
 def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
     user = begin()
     monkeypatch.delattr(OwnMembers, "trial")

@@ -102,7 +102,8 @@ def show_dry_run(call: Invocation, ended: DryRunEnded) -> None:
         plan = replace(plan, refusals=plans.advised_refusals(plan))
     steps = plans.plan_text(plan, details=wants_details())
     if plan.changes_nothing:  # which says nothing about the rest of the cluster file
-        steps = "\n".join([*plans.warning_lines(plan), "The plan has no steps."])
+        now = f"    now {status.quorum_text(plan.start.quorum)}" if plan.start.states else ""
+        steps = "\n".join([*plans.warning_lines(plan), f"{plan.cluster}: no steps{now}"])
     call.print_result(documents.plan_document(plan), Remedy(steps, text))
     if plan.refusals:
         raise SystemExit(3)
