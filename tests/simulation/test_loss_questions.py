@@ -118,6 +118,18 @@ def test_a_restore_ends_with_its_result_the_way_back_and_the_tasks(begin, monkey
     assert re.findall("|".join(parts), text) == parts, text
 
 
+def test_a_backup_that_was_taken_by_hand_is_called_outdated_after_a_restore(begin, monkeypatch):
+    for module in ("state.lost_site", "change.known_backups"):
+        monkeypatch.setattr(f"etcdpilot.workflows.{module}.expects_backups", lambda *_: False)
+    user = after(begin(tls="off"), Action("backup save"), Action("write"))
+    user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())
+    assert "backup save" in user.type("restore latest").text.partition("Still to do")[2]
+    doctor = user.type("doctor")
+    assert "from before the last restore" in doctor.text and "BAK-001" not in doctor.text
+    user.type("backup save")
+    assert "last restore" not in user.type("doctor").text
+
+
 def test_a_restore_that_ends_before_its_summary_leaves_the_tasks_to_the_next(begin, monkeypatch):
     user = after(begin(tls="off"), Action("backup save"), Action("write"))
     user.world.ledger.consent = consent_of(user.world, "restore", ("restore", "latest"), ())

@@ -225,7 +225,7 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         why = "What was written after it cannot be restored."
         collect = "Fetch and verify the backups that the members took: " + Command("backup collect")
         yield Finding.error("BAK-001", CLUSTER, what, why, collect if found.on_members else save)
-    elif found.predates_restore:
+    elif found.predates_restore and found.wanted_every is not None:
         what = "There is no backup since the cluster was restored."
         why = "The newest one may have changes that the restore has undone."
         yield Finding.warning("BAK-001", CLUSTER, what, why, save)

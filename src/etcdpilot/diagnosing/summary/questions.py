@@ -195,11 +195,12 @@ def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     age = roughly(backups.age)
     if backups.overdue:
         return no(f"only from a backup that is {age} old", NO_RECENT_BACKUP)
-    if backups.predates_restore:
+    if backups.predates_restore and backups.wanted_every is not None:
         return no("only from a backup that is older than the last restore", NO_RECENT_BACKUP)
     if backups.is_newest_present is False:
         return HealthAnswer.not_checked(f"this machine does not have the backup {newest.where}")
-    proof = f"the newest verified backup is {age} old, at revision {newest.revision}"
+    outdated = ", from before the last restore" if backups.predates_restore else ""
+    proof = f"the newest verified backup is {age} old, at revision {newest.revision}{outdated}"
     if backups.is_newest_present is None and not quorum_of(evidence).holds:
         # A mount can hang, so no store is read during an outage, when a wrong yes costs most.
         return HealthAnswer.not_checked(f"no store is read without quorum; {proof}")

@@ -33,8 +33,9 @@ def known_backups(context: ClusterContext) -> Backups:
     age = context.clock.now() - newest.taken_at if newest else None
     missing = tuple(missing_schedules(context.wanted, context.state))
     damage = tuple(context.state.read(DAMAGED_COPIES).items())
+    is_outdated = predates_restore(context.state)
     if backup is None or not expects_backups(context.wanted, context.state):
-        return Backups(newest, age, None, missing, damage=damage)
+        return Backups(newest, age, None, missing, damage=damage, predates_restore=is_outdated)
     on_members = only_members_back_up(context.wanted, context.state)
     every = interval_of(backup.on_members.schedule if on_members else backup.schedule)
     copy = None
@@ -56,6 +57,6 @@ def known_backups(context: ClusterContext) -> Backups:
     return replace(
         known,
         damage=damage,
-        predates_restore=predates_restore(context.state),
+        predates_restore=is_outdated,
         may_be_fork=may_be_fork and not context.state.read(REHEARSAL),
     )

@@ -16,6 +16,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records, import_state, is_unused_import
+from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.record_types import file_record
@@ -222,10 +223,12 @@ async def warn_of_other_cas(
 
 
 def backup_task(cluster: SelectedCluster) -> Remedy:
-    """Ask for a backup after a restore or recovery, if this cluster takes regular ones."""
-    if is_rehearsal(cluster) or not expects_backups(cluster.wanted, StateFolder(cluster.state)):
+    """Ask for a backup after a restore or recovery, if this cluster has any, or should."""
+    state = StateFolder(cluster.state)
+    has_backups = expects_backups(cluster.wanted, state) or predates_restore(state)
+    if is_rehearsal(cluster) or not has_backups:
         return Remedy()
-    return Remedy("If this is the data that you want, take a backup of it:", Command("backup save"))
+    return "If this is the data that you want, back it up: " + Command("backup save")
 
 
 def closing_advice(cluster: SelectedCluster) -> Remedy:
