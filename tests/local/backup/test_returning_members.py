@@ -130,7 +130,8 @@ def test_an_answer_covers_later_reads_but_no_later_user(
                 if f"etcd-{other}" in cluster.members():  # old members stop after the first answer
                     cluster.run(*losing_side, *meanwhile)
                 ways = re.split(r"\n  \d\. ", question)
-                number = next(at for at, way in enumerate(ways) if f"--member etcd-{kept}" in way)
+                label = f"(--member|Keep the data of) etcd-{kept}"
+                number = next(at for at, way in enumerate(ways) if re.search(label, way))
                 os.write(keyboard, b"%d\n" % number)
             assert next_choice(repair) == ""
             assert repair.wait() == 0
