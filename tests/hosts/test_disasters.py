@@ -37,8 +37,9 @@ def test_all_members_get_new_addresses(three_hosts, tmp_path, options):
         site.start()
         wait_until_failed(site)
     assert site.adopt()[0] == RECOVER
-    assert "recover quorum" in site.apply(code=3)
-    site.follow(RECOVER)
+    assert "etcdpilot repair\n" in site.apply(code=3)
+    assert "etcdpilot repair --yes --rebuild\n" in site.run("repair", "--yes", code=3).stderr
+    site.follow(["repair", "--rebuild"])
     assert site.is_repaired()
 
 

@@ -33,10 +33,11 @@ def test_one_command_brings_the_quorum_back(tmp_path):
         cluster.begin_with(1)
         url = f"--peer-urls=https://127.0.0.1:{cluster.ports[1][1]}"
         cluster.run("ctl", "--", "member", "add", "second", url)
-        [command] = lost_quorum(cluster)["commands"]
-        assert command["line"] in cluster.run("apply", "--yes", code=3).err
+        assert "recover quorum" in lost_quorum(cluster)["remedy"]
+        assert "etcdpilot repair\n" in cluster.run("apply", "--yes", code=3).err
+        assert "etcdpilot repair --yes --rebuild\n" in cluster.run("repair", "--yes", code=3).err
 
-        cluster.run(*command["argv"][1:], "--yes")
+        cluster.run("repair", "--yes", "--rebuild")
 
         cluster.assert_healthy_and_unchanged("etcd-0")
     finally:
