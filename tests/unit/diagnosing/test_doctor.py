@@ -577,7 +577,11 @@ FAULTS: dict[str, Fault] = {
         "cluster",
     ),
     "no backup since a restore": (
-        cluster_evidence(**desired(backups=Backups(None, None, None, predates_restore=True))),
+        cluster_evidence(
+            **desired(
+                backups=Backups(None, timedelta(hours=1), timedelta(hours=6), predates_restore=True)
+            )
+        ),
         "BAK-001",
         "cluster",
     ),
