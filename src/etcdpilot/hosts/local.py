@@ -28,6 +28,7 @@ from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Res
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
+    exiting_etcds,
     has_lost_its_files,
     is_suspended,
     may_hold_files,
@@ -77,7 +78,7 @@ class LocalHost:
             service=self._service(process),
             process=process,
             data=look_at_data(Path(question.data)),
-            busy_ports=() if process else tuple(port for port in question.ports if is_taken(port)),
+            busy_ports=() if process else await busy_ports(question.ports),
             interface_addresses=(),
         )
 
@@ -402,6 +403,17 @@ def owner_name(uid: int) -> str:
         return pwd.getpwuid(uid).pw_name
     except KeyError:
         return str(uid)
+
+
+async def busy_ports(ports: Sequence[int]) -> tuple[int, ...]:
+    """Return those on which a program listens, but not an etcd that is just exiting."""
+    if not any(map(is_taken, ports)):
+        return ()
+    deadline = time.monotonic() + STOP_SECONDS
+    for pid in exiting_etcds():
+        while may_hold_files(pid) and time.monotonic() < deadline:
+            await asyncio.sleep(0.01)
+    return tuple(filter(is_taken, ports))
 
 
 def is_taken(port: int) -> bool:

@@ -125,6 +125,15 @@ def may_hold_files(pid: int) -> bool:
         return is_running(pid)
 
 
+def exiting_etcds() -> Iterator[int]:
+    """Yield the IDs of those that have lost their command line, but may still have their ports."""
+    for folder in PROC.iterdir() if PROC.is_dir() else ():
+        with suppress(OSError, ValueError):  # it has ended meanwhile, or is no process
+            pid, name = int(folder.name), (folder / "comm").read_bytes()
+            if name == b"etcd\n" and not is_running(pid) and may_hold_files(pid):
+                yield pid
+
+
 def environment_of(pid: int) -> tuple[tuple[str, str], ...]:
     """Its ETCD_* variables; empty if they cannot be read."""
     try:
