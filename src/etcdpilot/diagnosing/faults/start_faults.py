@@ -629,7 +629,10 @@ def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
     }
     is_new = member.is_supported and member.entry is None
     if owner_urls and (own_ids or is_new) and data.member_id not in own_ids:
-        return f"{place} is a copy of the data of another member, {owner_urls[0][0]} (ID {data.member_id})"
+        return (
+            f"{place} has the data of the member at {owner_urls[0][0]} (ID {data.member_id}): "
+            "it comes from another member, or the address has changed"
+        )
     return ""
 
 

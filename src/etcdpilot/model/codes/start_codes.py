@@ -118,7 +118,7 @@ START_CODES: dict[str, Explanation] = {
     ),
     "DATA-018": Explanation(
         "A member has the data of another member or cluster",
-        "The IDs in its WAL are not its own. The data directory was copied, or is left from an earlier cluster.",
+        "Its WAL belongs to another address or cluster. The data was copied or left over, or members swapped addresses.",
         "It cannot join. Two processes with one ID can also vote twice.",
         BY_QUORUM,
     ),
