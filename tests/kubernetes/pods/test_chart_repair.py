@@ -61,7 +61,8 @@ def old_data(namespace: Namespace, ordinal: int) -> list[Path]:
 
 
 def remove_member(release: ChartRelease, ordinal: int) -> None:
-    member = re.findall(rf"(\w+), started, etcd-{ordinal}", release.etcdctl(0, "member", "list"))[0]
+    row = rf"(\w+), started, etcd-{ordinal}"  # during an election, the login for the list fails
+    member = eventually(lambda: re.findall(row, release.etcdctl(0, "member", "list")))[0]
     eventually(lambda: "removed" in release.etcdctl(0, "member", "remove", member))
 
 
