@@ -15,9 +15,9 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -308,8 +308,12 @@ async def writing(client: CoreClient, choose: random.Random) -> AsyncIterator[No
         await asyncio.wait((task,))
 
 
-def _contains(path: Path, text: str) -> bool:
-    return path.exists() and path.read_text() == text
+async def _until_current(path: Path, client: CoreClient, when: str) -> None:
+    """Read the keys anew for each try: etcd can still commit a write that was cancelled."""
+    deadline = time.monotonic() + 60
+    while (wanted := await _fresh(client)) != (found := path.exists() and path.read_text()):
+        assert time.monotonic() < deadline, f"{when}, the file has {found!r}, not {wanted!r}"
+        await asyncio.sleep(0.05)
 
 
 Fault = Callable[[], Awaitable[None]]
@@ -428,8 +432,7 @@ async def test_after_any_faults_the_file_has_the_present_values(
                 await asyncio.sleep(0.2)
                 await fault()
                 await asyncio.sleep(0.2)
-            wanted = await _fresh(client)
-            await async_until(partial(_contains, dest, wanted), 60)
+            await _until_current(dest, client, f"after {fault.__name__}")
         await async_until(
             lambda: not (small_disk.root / "out" / ".x.conf.reload-owed").exists(), 60
         )
