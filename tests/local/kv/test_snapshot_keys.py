@@ -97,6 +97,13 @@ async def test_random_histories_give_the_keys_of_range_reads(etcd, seed, monkeyp
         assert await from_snapshot(etcd, first, prefix) == expected
 
 
+async def test_pages_that_span_several_pieces_of_the_stream_are_read(etcd):
+    for number in range(5):
+        await etcd.put(f"/large/{number}", random.Random(number).randbytes(1_400_000))
+    expected = [(kv.key, checksum_of(kv)) async for kv in etcd.kv.scan()]
+    assert await from_snapshot(etcd, await first_page(etcd)) == expected
+
+
 async def test_a_snapshot_that_is_behind_has_other_keys_or_is_compacted_is_refused(etcd):
     first = await first_page(etcd)
     with pytest.raises(Corrupt):

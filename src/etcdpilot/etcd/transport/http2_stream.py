@@ -8,10 +8,10 @@ gets no answer, it is repeated through gRPC, which reports the reason (connectio
 
 from __future__ import annotations
 
-import io
 import socket
 import ssl
 import struct
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -32,7 +32,10 @@ STREAM = 1
 # What the server may send before we confirm that we have read it.
 DEFAULT_WINDOW, WINDOW = 65_535, 8 << 20
 LARGEST_FRAME, LARGEST_MESSAGE = 16_384, 64 << 20
-READ_BYTES = 256 * 1024
+FRAME, MESSAGE = struct.Struct(">IB4x"), struct.Struct(">BI")  # their headers
+READ_BYTES = 1 << 20
+# After a short read. A reader that waits on the socket is woken for each answer, at etcd's cost.
+GATHER_SECONDS = 0.001
 
 
 class StreamLost(Exception):
@@ -79,9 +82,8 @@ class Http2Stream:
         except (OSError, ValueError) as error:
             self._socket.close()
             raise StreamLost(str(error)) from error
-        self._reader = io.BufferedReader(self._wire, READ_BYTES)
 
-    def __iter__(self) -> Iterator[bytes]:
+    def __iter__(self) -> Iterator[memoryview]:
         """Send the request and yield its answers, until the server ends the stream."""
         settings = struct.pack(">HIHI", ENABLE_PUSH, 0, INITIAL_WINDOW, WINDOW)
         try:
@@ -109,56 +111,62 @@ class Http2Stream:
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
-    def _messages(self) -> Iterator[bytes]:
+    def _messages(self) -> Iterator[memoryview]:
         """Each is preceded by a byte that says whether it is compressed, and by its length."""
-        pending = bytearray()
-        for content in self._contents():
-            pending += content
-            while len(pending) >= 5:
-                end = 5 + int.from_bytes(pending[1:5], "big")
-                if pending[0] or end > LARGEST_MESSAGE:
+        rest = memoryview(b"")
+        for contents in self._contents():
+            data, start = memoryview(b"".join((rest, *contents))), 0
+            while start + MESSAGE.size <= len(data):
+                is_compressed, length = MESSAGE.unpack_from(data, start)
+                if is_compressed or length > LARGEST_MESSAGE:
                     raise StreamLost("the answer is not one of gRPC")
-                if len(pending) < end:
+                if (end := start + MESSAGE.size + length) > len(data):
                     break
-                with memoryview(pending) as view:
-                    message = bytes(view[5:end])
-                del pending[:end]
-                yield message
-        if pending:
+                yield data[end - length : end]
+                start = end
+            rest = data[start:]
+        if rest:
             raise StreamLost("the stream ended within an answer")
 
-    def _contents(self) -> Iterator[bytes]:
-        """The contents of the stream's frames. Also answers the server's pings and settings."""
-        read = 0
-        while True:
-            kind, flags, content = self._next_frame()
-            if kind == DATA:
-                read += len(content)
-                if read >= WINDOW // 2:
-                    more = struct.pack(">I", read)
-                    self._wire.send(
-                        _frame(WINDOW_UPDATE, 0, 0, more) + _frame(WINDOW_UPDATE, 0, STREAM, more)
-                    )
-                    read = 0
-                yield content[1 : len(content) - content[0]] if flags & PADDED else content
-            elif kind == RESET:
-                raise StreamLost("the server ended the stream")
-            elif kind in (SETTINGS, PING) and not flags & ACKNOWLEDGED:
-                self._wire.send(_frame(kind, ACKNOWLEDGED, 0, content if kind == PING else b""))
-            if kind in (DATA, HEADERS) and flags & END_STREAM:
-                return
+    def _contents(self) -> Iterator[list[memoryview]]:
+        """Yield the contents of the frames that have arrived. The next read overwrites them.
 
-    def _next_frame(self) -> tuple[int, int, bytes]:
-        head = self._reader.read(9)
-        if len(head) < 9:
-            raise StreamLost("the server closed the connection")
-        length = int.from_bytes(head[:3], "big")
-        if length > LARGEST_FRAME:
-            raise StreamLost("the server does not speak HTTP/2")
-        content = self._reader.read(length)
-        if len(content) < length:
-            raise StreamLost("the server closed the connection")
-        return head[3], head[4], content
+        Also answers the server's pings and settings.
+        """
+        buffer, end, read = memoryview(bytearray(READ_BYTES)), 0, 0
+        while received := self._wire.read_into(buffer[end:]):
+            contents, start, end = [], 0, end + received
+            while start + FRAME.size <= end:
+                length_and_kind, flags = FRAME.unpack_from(buffer, start)
+                length, kind = length_and_kind >> 8, length_and_kind & 0xFF
+                if length > LARGEST_FRAME:
+                    raise StreamLost("the server does not speak HTTP/2")
+                if start + FRAME.size + length > end:
+                    break
+                start += FRAME.size + length
+                content = buffer[start - length : start]
+                if kind == DATA:
+                    read += length
+                    contents.append(content[1 : length - content[0]] if flags & PADDED else content)
+                elif kind == RESET:
+                    yield contents
+                    raise StreamLost("the server ended the stream")
+                elif kind in (SETTINGS, PING) and not flags & ACKNOWLEDGED:
+                    echo = bytes(content) if kind == PING else b""
+                    self._wire.send(_frame(kind, ACKNOWLEDGED, 0, echo))
+                if flags & END_STREAM and kind in (DATA, HEADERS):
+                    yield contents
+                    return
+            if read >= WINDOW // 2:
+                more, read = struct.pack(">I", read), 0
+                self._wire.send(
+                    _frame(WINDOW_UPDATE, 0, 0, more) + _frame(WINDOW_UPDATE, 0, STREAM, more)
+                )
+            yield contents
+            buffer[: end - start], end = buffer[start:end], end - start
+            if received < READ_BYTES // 4:
+                time.sleep(GATHER_SECONDS)
+        raise StreamLost("the server closed the connection")
 
 
 class RawStream:
@@ -173,7 +181,7 @@ class RawStream:
         self._call: Any = None
         self._cancelled = False
 
-    def __iter__(self) -> Iterator[bytes]:
+    def __iter__(self) -> Iterator[bytes | memoryview]:
         answered = False
         try:
             for message in self._begin(self._directly):
@@ -197,7 +205,7 @@ class RawStream:
             self._call.cancel()
 
 
-class _Wire(io.RawIOBase):
+class _Wire:
     """The socket, with or without TLS. Python's own SSLSocket makes two system calls for every 16
     KB. This class needs fewer."""
 
@@ -228,21 +236,25 @@ class _Wire(io.RawIOBase):
             self._session.write(content)
             self._flush()
 
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        into = memoryview(buffer)
+    def read_into(self, buffer: memoryview) -> int:
+        """Wait for data, and take all that has arrived and fits. Return 0 at the end."""
         if self._session is None:
-            return self._socket.recv_into(into)
-        while True:
+            return self._socket.recv_into(buffer)
+        filled = 0
+        while filled < len(buffer):
             try:
-                size: Any = self._session.read(len(into), into)  # a number, as there is a buffer
-                return int(size)
+                size: Any = self._session.read(len(buffer) - filled, buffer[filled:])
             except ssl.SSLWantReadError:
+                if filled:
+                    break
                 self._receive()
+                continue
             except (ssl.SSLEOFError, ssl.SSLZeroReturnError):
-                return 0
+                break
+            if not size:
+                break
+            filled += size  # a number, as there is a buffer
+        return filled
 
     def _receive(self) -> None:
         size = self._socket.recv_into(self._received)

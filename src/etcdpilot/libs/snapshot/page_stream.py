@@ -8,6 +8,8 @@ each place that looks like a page is read, and `pages_in_use` decides at the end
 from array import array
 from collections.abc import Iterator
 from contextlib import suppress
+from itertools import compress
+from operator import eq
 
 from etcdpilot.libs.snapshot import bbolt
 from etcdpilot.libs.snapshot.bbolt import BRANCH, LEAF, PAGE, Corrupt, Leaf
@@ -15,6 +17,15 @@ from etcdpilot.libs.snapshot.mvcc import KEYS
 from etcdpilot.libs.snapshot.one_pass import RECORD_SIZES
 
 LARGEST_PAGE = 16 * 2**20  # with its overflow; it is held in memory
+
+
+def numbers_in_place(pages: memoryview, size: int, first: int) -> Iterator[int]:
+    """Yield the numbers of the pages that begin with their own number."""
+    found = array("Q", pages.cast("Q")[:: size // 8].tobytes())
+    if not bbolt.LITTLE_ENDIAN:
+        found.byteswap()
+    numbers = range(first, first + len(found))
+    return compress(numbers, map(eq, found, numbers))
 
 
 class PageStream:
@@ -25,26 +36,34 @@ class PageStream:
         meta = next(filter(None, metas), None)  # both meta pages of a snapshot have the same root
         if meta is None:
             raise Corrupt("the snapshot does not begin with a meta page")
-        self._meta, self._rest, self._number = meta, b"", 0
+        self._meta, self._number = meta, 0
+        self._rest: list[bytes | memoryview] = []  # from the page `_number` on
+        self._missing = 0  # bytes of that page
         self._children: dict[int, array[int]] = {}
         self.is_readable = bytearray(meta.high_water)
 
     def leaves(self, piece: bytes) -> Iterator[tuple[int, Leaf]]:
         """Yield the pages that seem to hold records, with their numbers."""
-        data, start, size = self._rest + piece, 0, self._meta.page_size
-        while start + size <= len(data):
-            number, flags, count, overflow = PAGE.unpack_from(data, start)
+        self._rest.append(piece)
+        self._missing -= len(piece)
+        if self._missing > 0:
+            return
+        data, size, first = b"".join(self._rest), self._meta.page_size, self._number
+        end = len(data) // size * size
+        self._missing = 0
+        for number in numbers_in_place(memoryview(data)[:end], size, first):
+            start = (number - first) * size
+            _, flags, count, overflow = PAGE.unpack_from(data, start)
             length = (overflow + 1) * size
             fits = length <= LARGEST_PAGE and number + overflow < self._meta.high_water
-            if number == self._number and fits and flags in (BRANCH, LEAF):
+            if fits and flags in (BRANCH, LEAF):
                 if start + length > len(data):
+                    end, self._missing = start, start + length - len(data)
                     break
                 with suppress(Corrupt):
                     if leaf := self._read(data[start : start + length], number, flags, count):
                         yield number, leaf
-            start += size
-            self._number += 1
-        self._rest = data[start:]
+        self._rest, self._number = [memoryview(data)[end:]], first + end // size
 
     def _read(self, page: bytes, number: int, flags: int, count: int) -> Leaf | None:
         if flags == BRANCH:
