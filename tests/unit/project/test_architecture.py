@@ -162,6 +162,19 @@ def test_changes_of_a_local_cluster_import_nothing_for_ssh():
     )
 
 
+@pytest.mark.parametrize(
+    ("module", "libraries"),
+    [
+        ("console.restore_run", {"pydantic", "cryptography.x509"}),
+        ("workflows.members.membership", {"cryptography.x509"}),
+    ],
+)
+def test_a_recovery_imports_heavy_libraries_only_when_it_uses_them(module, libraries):
+    program = f"import sys, etcdpilot.{module}; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert libraries.isdisjoint(loaded)
+
+
 def heavy_after(*words: str) -> list[str]:
     program = (
         "import sys\nfrom etcdpilot.cli import main\n"

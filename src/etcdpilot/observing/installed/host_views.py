@@ -22,7 +22,6 @@ from etcdpilot.observing.installed.next_starts import (
     next_start_from,
     start_arguments,
 )
-from etcdpilot.pki.certificate_parser import chain, key_matches
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")
@@ -151,6 +150,8 @@ def unseen(member: InstalledMember) -> InstalledMember:
 
 def with_right_cas(member: InstalledMember, everyone: Sequence[InstalledMember]) -> InstalledMember:
     """Find the CA files that all others have alike, if only theirs has signed its certificate."""
+    from etcdpilot.pki.certificate_parser import chain
+
     others = [each for each in everyone if each.machine is not member.machine]
     right = []
     for side in ("", "peer-"):
@@ -169,6 +170,8 @@ def with_right_cas(member: InstalledMember, everyone: Sequence[InstalledMember])
 
 def with_key_pairs(member: InstalledMember) -> InstalledMember:
     """Match the certificates and keys that its options name, also with another ending."""
+    from etcdpilot.pki.certificate_parser import key_matches
+
     named = {member.path(each) for each in TLS_FILES if "-ca-" not in each} - {""}
     stems = {re.sub(r"(-key)?\.\w+$", "", each) for each in named}
     paths = sorted(named | {stem + ending for stem in stems for ending in ENDINGS})

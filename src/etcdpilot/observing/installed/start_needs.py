@@ -17,7 +17,6 @@ from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import FileRole, InstalledMember
-from etcdpilot.pki.certificate_parser import key_matches
 
 # Takes a kind and a value in each argument. Only root can tell a missing path from a hidden one.
 CHECK_NEEDS = r"""
@@ -187,6 +186,8 @@ async def mismatched_keys(member: InstalledMember, needs: Iterable[StartNeed]) -
     for pair in sorted({tuple(next_paths(member, each)) for each in options}):
         if len(pair) != 2 or not needed.issuperset(pair):
             continue
+        from etcdpilot.pki.certificate_parser import key_matches  # loads cryptography
+
         with suppress(EtcdpilotError, ValueError):
             printed = await member.machine.run(
                 "comparing a key with its certificate", READ_PAIR, *pair

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.clusterfile.edit import set_value
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
@@ -212,6 +211,8 @@ def outdated_versions(
 def write_signer(path: Path, text: str, vault: Vault, signer: str) -> None:
     if vault.settings.signed_by != signer:
         key = ("state", "signed-by")
+        from etcdpilot.clusterfile.edit import set_value  # loads pydantic
+
         edited = set_value(text, key, signer, FilePlace(str(path), str(folder_of(path))))
         replace_text(path, text, edited)
         vault.settings = replace(vault.settings, signed_by=signer)

@@ -18,7 +18,6 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import Former
-from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import (
     ABOUT_HOSTS,
@@ -285,6 +284,8 @@ def is_accepted(found: Mapping[str, bytes], trusted: Sequence[bytes], operator: 
     The recovery key is public. With it and write access to the store, an attacker can make a copy
     that contains other authorities.
     """
+    from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
+
     certificate, key = found.get("client.crt"), found.get("client.key")
     if not certificate or not key or not key_matches(key, certificate):
         return False
