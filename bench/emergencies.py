@@ -33,6 +33,7 @@ from bench.outage_clusters import (
     STOPPED,
     UNPLUGGED,
     OutageCluster,
+    in_parallel,
     platform,
 )
 from bench.outage_timeline import SECONDS_TO_NOTICE, Timeline, until_healthy
@@ -67,18 +68,24 @@ class OutageRound:
 
 
 def outage(
-    cluster: OutageCluster, fault: str, *, by_hand: bool = False, raises: bool = False
+    cluster: OutageCluster,
+    fault: str,
+    *,
+    by_hand: bool = False,
+    raises: bool = False,
+    beside: Sequence[str] = (),
 ) -> Timeline:
     """Cause a fault, cure it, and check that the keys are still there.
 
-    With `raises`, a script that restores also raises the revision, as etcdpilot does.
+    With `raises`, a script that restores also raises the revision, as etcdpilot does. The scripts
+    in `beside` run at the same time.
     """
     cure = cluster.cause(fault)
     if raises:
         cure = cure.replace(
             "snapshot restore", "snapshot restore --bump-revision 1000000000 --mark-compacted"
         )
-    script = ["sh", "-ec", cure]
+    script = ["sh", "-ec", in_parallel([cure, *beside]) if beside else cure]
     repair = cluster.command("repair", "--yes", *CONSENT.get(fault, ()))
     noticed_at = time.monotonic() + SECONDS_TO_NOTICE
     os.sync()  # or the first fsync of the cure would wait for the files of the set-up

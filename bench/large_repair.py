@@ -3,6 +3,9 @@
 A lost member counts until all are healthy, and a lost majority until the first write. For that, a
 second script also raises the revision. Memory is that of etcdpilot's own process.
 
+The floor of a lost member is the script, while curl fetches a snapshot from each voter and saves
+one of them. It has the transfers that `repair` needs, but diagnoses, checks and compares nothing.
+
     python -m bench.large_repair [--rounds 3] [--mebibytes 2048] [--faults FAULT ...] [--timelines]
 
 Three members on this machine. 2048 MiB need about 25 GB of disk and 12 GB of memory. For more, and
@@ -36,8 +39,18 @@ def filled_cluster(mebibytes: int) -> Iterator[OutageCluster]:
         yield cluster
 
 
+def transfers(cluster: OutageCluster) -> list[str]:
+    """Return the scripts that fetch both snapshots. Five zero bytes are an empty gRPC request."""
+    fetch = (
+        "head -c 5 /dev/zero | curl -sf --noproxy '*' --http2-prior-knowledge --data-binary @-"
+        " -H 'content-type: application/grpc' {}/etcdserverpb.Maintenance/Snapshot"
+    )
+    first, second = map(fetch.format, cluster.urls[:2])
+    return [f"{first} >/dev/null", f"{second} >floor.db; test -s floor.db; sync floor.db"]
+
+
 def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: bool) -> None:
-    small, large, script, raising = [], [], [], []
+    small, large, script, raising, floor = [], [], [], [], []
     is_rebuild = fault == LOST_MAJORITY
     for _ in range(rounds):
         with filled_cluster(mebibytes // 10) as cluster:
@@ -47,6 +60,8 @@ def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: b
             script.append(outage(cluster, fault, by_hand=True))
             if is_rebuild:
                 raising.append(outage(cluster, fault, by_hand=True, raises=True))
+            else:
+                floor.append(outage(cluster, fault, by_hand=True, beside=transfers(cluster)))
         if draws:
             print(f"repair:\n{large[-1].drawn()}\nscript:\n{script[-1].drawn()}")
 
@@ -57,6 +72,9 @@ def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: b
     report.ratio(work, times, seconds(script), SCRIPT, OVER_SCRIPT)
     if is_rebuild:
         report.ratio(work, times, seconds(raising), "a script that raises the revision")
+    else:
+        report.ratio(work, times, seconds(floor), "the floor")
+        report.ratio(f"the floor, {fault}", seconds(floor), seconds(script), SCRIPT)
     report.ratio(work, times, seconds(small), "a tenth of the data", LINEAR)
     report.limit(f"{work}, memory", max(x.megabytes for x in small + large), MEMORY, "MB")
     report.limit(f"{work}, silence", max(x.longest_silence for x in large), SILENCE, "s")
