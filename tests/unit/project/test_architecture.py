@@ -167,6 +167,7 @@ def test_changes_of_a_local_cluster_import_nothing_for_ssh():
     [
         ("console.restore_run", {"pydantic", "cryptography.x509"}),
         ("workflows.members.membership", {"cryptography.x509"}),
+        ("applying.executor", {"cryptography.x509"}),
     ],
 )
 def test_a_recovery_imports_heavy_libraries_only_when_it_uses_them(module, libraries):

@@ -13,7 +13,6 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpSession, context_for
 from etcdpilot.etcd.transport import dialer
-from etcdpilot.pki.certificate_parser import chain_or_nothing
 
 SECONDS = 5.0
 SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
@@ -61,5 +60,7 @@ async def trusting_its_leaf(
 
 def is_signed(leaf: bytes, trusted: bytes) -> bool:
     """By a CA that is valid now."""
+    from etcdpilot.pki.certificate_parser import chain_or_nothing  # loads cryptography
+
     path = chain_or_nothing(leaf, trusted)
     return bool(path) and path[-1].not_before <= datetime.now(UTC) <= path[-1].not_after
