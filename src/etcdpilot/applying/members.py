@@ -208,6 +208,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
             await leader_of(observed, context.connection).promote(entry.id)
         except (NotYet, Unavailable, UnknownOutcome) as error:
             return f"{error.why or error.what}{progress(name, observed)}"
+        context.connection.raft_roles.voters.add(entry.id)
         context.remember_promoted(name, as_hex(entry.id))
         return ""
 

@@ -1,12 +1,15 @@
 """Which listed voters are taken for learners, and for which clusters that is asked at all."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from etcdpilot.diagnosing.faults.matched_members import matched_members
 from etcdpilot.libs.identifiers import cluster_id
+from etcdpilot.model.etcd.learners import RaftRoles, remembering_voters
 from etcdpilot.model.repair_picture import Seat
+from etcdpilot.observing.members import raft_roles
 from etcdpilot.observing.members.raft_roles import doubtful_voters, learners_in_outage
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.symptoms import member_symptoms
@@ -29,6 +32,34 @@ def test_only_later_members_of_an_affected_release_are_examined(version, founder
     header = replace(status(1).header, cluster_id=cluster_id(founders))
     answer = replace(status(1), header=header, version=version, leader=1)
     assert doubtful_voters(ENTRIES[:3], [answer]) == doubtful
+
+
+@pytest.mark.parametrize(
+    ("in_snapshot", "snapshots", "learners"),
+    [({2: False, 3: False}, 1, []), ({2: False, 3: True}, 2, [3]), ({}, 2, [])],
+    ids=["voters", "a hidden learner", "unreadable"],
+)
+async def test_a_repair_reads_another_snapshot_only_for_a_member_that_is_not_proven(
+    in_snapshot, snapshots, learners, monkeypatch
+):
+    read = []
+
+    async def roles_in_snapshot(*_):
+        read.append(in_snapshot)
+        return in_snapshot
+
+    async def look():
+        answer = replace(status(1), version="3.5.30", leader=1, db_size=1)
+        connection = SimpleNamespace(raft_roles=RaftRoles())
+        entries = await raft_roles.with_raft_roles(ENTRIES[:3], [("one", answer)], connection, 1)
+        return [each.id for each in entries if each.is_learner]
+
+    monkeypatch.setattr(raft_roles, "roles_in_snapshot", roles_in_snapshot)
+    with remembering_voters():
+        assert [await look(), await look()] == [learners, learners]
+    assert len(read) == snapshots
+    await look()
+    assert len(read) == snapshots + 1
 
 
 @pytest.mark.parametrize(("index", "learners"), [(9, {2}), (8, set())])

@@ -1,7 +1,8 @@
 """Which releases of etcd have learners, and which can list one as a voter."""
 
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -30,12 +31,30 @@ class HiddenLearner(MemberEntry):
         return cls(entry.id, entry.name, entry.peer_urls, entry.client_urls, is_learner=True)
 
 
+_shared_voters: ContextVar[set[int]] = ContextVar("voters")
+
+
+@contextmanager
+def remembering_voters() -> Iterator[None]:
+    """Let the connections of this block share their proven `voters`."""
+    token = _shared_voters.set(set())
+    try:
+        yield
+    finally:
+        _shared_voters.reset(token)
+
+
 @dataclass
 class RaftRoles:
-    """Holds what one connection has found out about the listed voters, by their IDs."""
+    """Holds what one connection has found out about the listed voters, by their IDs.
+
+    `voters` are proven: founders, leaders, those that a snapshot shows, and those that we have
+    promoted. Raft never turns a voter into a learner.
+    """
 
     is_hidden: dict[int, bool] = field(default_factory=dict)
     sought_in_snapshot: set[int] = field(default_factory=set)
+    voters: set[int] = field(default_factory=lambda: _shared_voters.get(set()))
 
 
 def can_hide_learners(version: str) -> bool:

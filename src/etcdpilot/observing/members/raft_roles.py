@@ -36,15 +36,18 @@ async def with_raft_roles(
 
     A listed voter never changes its role, so a connection asks each source about it only once.
     """
-    doubtful = doubtful_voters(entries, [status for _, status in answers])
+    roles, statuses = connection.raft_roles, [status for _, status in answers]
+    roles.voters |= evident_voters(entries, statuses)
+    doubtful = doubtful_voters(entries, statuses) - roles.voters
     by_id = {status.member_id: (endpoint, status) for endpoint, status in answers}
     voters = [by_id[each.id] for each in entries if each.id in by_id and not each.is_learner]
     voters = [(endpoint, status) for endpoint, status in voters if not status.is_learner]
-    roles = connection.raft_roles
     if voters and doubtful - roles.sought_in_snapshot:
         endpoint, status = max(voters, key=lambda each: each[1].raft_applied_index)
         if status.db_size <= most_bytes and not status.version.startswith("3.4."):
-            roles.is_hidden |= await roles_in_snapshot(endpoint, connection, 2 * most_bytes)
+            found = await roles_in_snapshot(endpoint, connection, 2 * most_bytes)
+            roles.is_hidden |= found
+            roles.voters |= {id_ for id_, is_hidden in found.items() if not is_hidden}
             roles.sought_in_snapshot |= doubtful
     unknown = doubtful - roles.is_hidden.keys()
     unasked = (answer for answer in voters if answer[1].member_id in unknown)
@@ -54,13 +57,18 @@ async def with_raft_roles(
     )
 
 
-def doubtful_voters(entries: Sequence[MemberEntry], statuses: Sequence[MemberStatus]) -> set[int]:
-    """Return the IDs of the listed voters that may be learners. Founders and leaders never are."""
+def evident_voters(entries: Sequence[MemberEntry], statuses: Sequence[MemberStatus]) -> set[int]:
+    """Return the IDs of the leaders, and of all listed voters if these are the founders."""
     voters = {entry.id for entry in entries if not entry.is_learner}
     are_founders = cluster_id(voters) in {status.cluster_id for status in statuses}
-    if are_founders or not any(can_hide_learners(status.version) for status in statuses):
+    return voters if are_founders else voters & {status.leader for status in statuses}
+
+
+def doubtful_voters(entries: Sequence[MemberEntry], statuses: Sequence[MemberStatus]) -> set[int]:
+    """Return the IDs of the listed voters that may be learners."""
+    if not any(can_hide_learners(status.version) for status in statuses):
         return set()
-    return voters - {status.leader for status in statuses}
+    return {each.id for each in entries if not each.is_learner} - evident_voters(entries, statuses)
 
 
 def learners_in_outage(members: Sequence[MemberEvidence]) -> set[int]:

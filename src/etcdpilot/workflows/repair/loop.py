@@ -35,6 +35,7 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.learners import remembering_voters
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
@@ -112,11 +113,12 @@ class RepairLoop:
         """Run rounds until nothing needs a repair. Otherwise raise what is left to do."""
         return_large_blocks(ABOVE_LEAVES)
         try:
-            for _ in range(MOST_ROUNDS):
-                patience = store_patience(waits=self.run.backup is not None)
-                with patience, self.run.user.select(self.run.report.cluster_file) as cluster:
-                    if self.is_done_after_round(cluster):
-                        return
+            with remembering_voters():
+                for _ in range(MOST_ROUNDS):
+                    patience = store_patience(waits=self.run.backup is not None)
+                    with patience, self.run.user.select(self.run.report.cluster_file) as cluster:
+                        if self.is_done_after_round(cluster):
+                            return
         except Refused as refusal:
             self.discard_declined_adoption(refusal)
             raise
