@@ -39,6 +39,8 @@ from etcdpilot.observing.clock import Clock
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
 
+REPORT_SECONDS = 0.5
+
 
 @dataclass(frozen=True, slots=True)
 class Saved:
@@ -222,7 +224,11 @@ async def _fetch_and_prove(
         )
     )
     try:
-        await _stream(source, member, drafts, arrival)
+        size = await _stream(source, member, drafts, arrival)
+        # If the top of the tree comes last, no page can be verified before the end.
+        while not (await asyncio.wait((proving,), timeout=REPORT_SECONDS))[0]:
+            done = min(arrival.read, size)
+            report(DownloadProgress(f"verifying the snapshot of {member}", done, size))
     finally:
         arrival.end()
         await _outlast(proving, encrypting)
@@ -240,8 +246,9 @@ async def _outlast(*threads: asyncio.Task[object]) -> None:
         raise
 
 
-async def _stream(source: CoreClient, member: str, drafts: Drafts, arrival: Arrival) -> None:
-    """Write the member's snapshot to its draft. The stream checks its SHA-256."""
+async def _stream(source: CoreClient, member: str, drafts: Drafts, arrival: Arrival) -> int:
+    """Write the member's snapshot to its draft, and return its size. The stream checks its
+    SHA-256."""
     draft, is_temporary = drafts.plain, drafts.is_encrypted
     stream = source.maintenance.snapshot()
     try:
@@ -254,6 +261,7 @@ async def _stream(source: CoreClient, member: str, drafts: Drafts, arrival: Arri
         raise not_written(draft.path, error) from None
     checked = bytes.fromhex(stream.sha256)
     arrival.end(Trailer(stream.size, bytes.fromhex(stream.file_sha256), checked, checked))
+    return stream.size
 
 
 async def _count(source: CoreClient, draft: Path, revision: int) -> int:

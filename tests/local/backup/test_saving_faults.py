@@ -10,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -196,3 +197,28 @@ async def test_a_full_disk_is_reported_and_older_backups_are_kept(
         assert not (tmp_path / "file.db").exists() and not (tmp_path / "file.json").exists()
         assert [path.name for path in tmp_path.glob(".etcdpilot*")] == []
         await connection.close()
+
+
+async def test_a_verification_that_outlasts_the_download_shows_its_bytes(tmp_path, monkeypatch):
+    verify, is_shown, shown = save.verify, threading.Event(), []
+
+    def slow_verify(*words, **more):
+        verdict = verify(*words, **more)
+        has_read.set()
+        assert is_shown.wait(30)
+        return verdict
+
+    def note(progress):
+        if has_read.is_set() and progress.what == "verifying the snapshot of a":
+            shown.append(progress)
+            is_shown.set()
+
+    has_read = threading.Event()
+    monkeypatch.setattr(save, "verify", slow_verify)
+    monkeypatch.setattr(save, "report", note)
+    async with one_member(usual_binaries()[-1], tmp_path) as member:
+        await fill_in_bulk(member.client, 1000, 1000)
+        connection = connection_to(member)
+        saved = await save_to_file(connection, "a", "dev", tmp_path / "file.db", SystemClock())
+        await connection.close()
+    assert 1000 * 1000 <= shown[-1].done <= shown[-1].total == saved.manifest.size

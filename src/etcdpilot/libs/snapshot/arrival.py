@@ -20,6 +20,7 @@ class Arrival:
         self._there = 0
         self._ended = False
         self._trailer = NOTHING
+        self.read = 0  # bytes that the verification has taken
 
     def expect(self, total: int) -> None:
         """The size of the whole file, as soon as it is known."""

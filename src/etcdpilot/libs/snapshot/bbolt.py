@@ -295,6 +295,7 @@ class BoltFile:
     def _bytes(self, offset: int, length: int) -> bytes:
         if self._arrival is not None:
             self._arrival.wait_for(offset + length)
+            self._arrival.read += length
         return os.pread(self._descriptor, length, offset)
 
 
