@@ -11,7 +11,6 @@ from __future__ import annotations
 import socket
 import ssl
 import struct
-import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -34,8 +33,6 @@ DEFAULT_WINDOW, WINDOW = 65_535, 8 << 20
 LARGEST_FRAME, LARGEST_MESSAGE = 16_384, 64 << 20
 FRAME, MESSAGE = struct.Struct(">IB4x"), struct.Struct(">BI")  # their headers
 READ_BYTES = 1 << 20
-# After a short read. A reader that waits on the socket is woken for each answer, at etcd's cost.
-GATHER_SECONDS = 0.001
 
 
 class StreamLost(Exception):
@@ -164,8 +161,6 @@ class Http2Stream:
                 )
             yield contents
             buffer[: end - start], end = buffer[start:end], end - start
-            if received < READ_BYTES // 4:
-                time.sleep(GATHER_SECONDS)
         raise StreamLost("the server closed the connection")
 
 

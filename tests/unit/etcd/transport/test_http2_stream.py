@@ -5,7 +5,6 @@ import struct
 
 import pytest
 
-from etcdpilot.etcd.transport import http2_stream
 from etcdpilot.etcd.transport.http2_stream import (
     ACKNOWLEDGED,
     DATA,
@@ -38,11 +37,6 @@ class Wire:
 
     def send(self, content):
         self.sent += content
-
-
-@pytest.fixture(autouse=True)
-def _without_pauses(monkeypatch):
-    monkeypatch.setattr(http2_stream, "GATHER_SECONDS", 0)
 
 
 def answers_on(wire):
