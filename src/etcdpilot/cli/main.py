@@ -17,6 +17,7 @@ from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 from etcdpilot import __version__
 from etcdpilot.console import conventions
 from etcdpilot.console.groups import SuggestingGroup
+from etcdpilot.console.interrupts import CTRL_C
 from etcdpilot.console.secret_arguments import require_no_secrets
 from etcdpilot.etcd.transport.probe_deadlines import probe_scale
 from etcdpilot.files.permissions import leave_shared_cache
@@ -251,7 +252,6 @@ def run() -> NoReturn:
         # Deprecations inside libraries are for developers: `python -W default -m etcdpilot` shows
         # them.
         warnings.simplefilter("ignore")
-    open_closed_streams()
     code = run_command()
     try:
         sys.stdout.flush()
@@ -291,7 +291,11 @@ def run_command() -> int:
         add_next_step(error, call)
         show(error, call)
         code = error.exit_code
-    except Exception as error:
+    except BaseException as error:
+        if CTRL_C.was_pressed():
+            return end_interrupted(call)
+        if not isinstance(error, Exception):
+            raise
         from etcdpilot.console.errors import show, unforeseen
 
         text = unforeseen(error)
@@ -315,13 +319,3 @@ def stopped_text() -> str:
     if dialog is not None and dialog.Terminal.is_asking:
         return "Stopped before you answered. This was not carried out."
     return "Stopped. Run the same command again to continue."
-
-
-def open_closed_streams() -> None:
-    """Open stdin, stdout and stderr if the caller closed them. Otherwise, output would go into the
-    next file that is opened."""
-    for number, name in enumerate(("stdin", "stdout", "stderr")):
-        if getattr(sys, name) is None:
-            while os.open(os.devnull, os.O_RDWR) < number:
-                pass
-            setattr(sys, name, os.fdopen(number, "r" if number == 0 else "w", closefd=False))

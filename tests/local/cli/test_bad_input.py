@@ -282,7 +282,7 @@ def test_an_interrupted_up_says_so_and_running_it_again_finishes(folder: Folder)
         # On a busy machine, the signal may arrive while Python is still starting. Python then
         # prints its own traceback. A shell reports a process that SIGINT has ended as 130, too.
         starting = "Traceback" in err and "etcdpilot/cli" not in err
-        assert starting or run.returncode in (0, 130, -signal.SIGINT)
+        assert starting or run.returncode in (0, 130, -signal.SIGINT), err
         assert starting or "Traceback" not in err, err
         if run.returncode == 130:
             assert "Run the same command again" in err
