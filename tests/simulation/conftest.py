@@ -6,7 +6,8 @@ from lab.generators.simulate.variants import Variant
 
 
 @pytest.fixture(scope="session")
-def shared_workplace():
+def shared_workplace(tmp_path_factory):
+    tmp_path_factory.getbasetemp()  # chosen later, it would lie in a site, and be deleted with it
     with open_workplace() as opened:
         yield opened
 
