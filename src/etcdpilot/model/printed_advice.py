@@ -19,6 +19,8 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.spec.managers import Manager
 
+NEXT_STEP = "Next step: "
+
 
 def left_to_do(finding: Finding, step: NextStep | None, manager: Manager) -> Remedy:
     """Word a finding below which the next step is printed, without what that step does."""
@@ -38,7 +40,7 @@ def whole_advice(finding: Finding, step: NextStep | None, manager: Manager) -> R
     if step is None or not is_left_to_repair(finding, step, manager):
         return left
     notes = notes_of(step) if finding.remedy == step.remedy else None
-    return Remedy(left, notes, "Next step: " + next_action(step))
+    return Remedy(left, notes, NEXT_STEP + next_action(step))
 
 
 def notes_of(step: NextStep) -> Remedy:

@@ -20,6 +20,7 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.printed_advice import NEXT_STEP
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.member_blocks import block_lines
@@ -59,7 +60,7 @@ def markdown_report(diagnosis: Diagnosis) -> str:
         parts.append(f"## {heading(finding)}")
         parts += [text for text in (finding.what, finding.why) if text]
         if advice := diagnosis.advice_for(finding):
-            parts.append(f"**What to do:** {shown(advice)}")
+            parts.append(f"**What to do:** {shown(advice).removeprefix(NEXT_STEP)}")
     for block in evidence_blocks(evidence):
         parts.append("\n".join(f"    {line}" for line in block))
     rows = [HEADS, ("---",) * len(HEADS)]
@@ -132,7 +133,8 @@ def html_finding(finding: Finding, advice: Advice) -> str:
     severity = finding.severity.value
     paragraphs = [finding.what, finding.why]
     text = "".join(f"<p>{marked_up(each)}</p>" for each in paragraphs if each)
-    remedy = f"<p><b>What to do:</b> {marked_up(advice)}</p>" if advice else ""
+    todo = marked_up(advice).removeprefix(NEXT_STEP)
+    remedy = f"<p><b>What to do:</b> {todo}</p>" if advice else ""
     where = escape(clean(finding.where))
     return (
         f'<section class="{severity}"><p><span class="label">{severity.capitalize()}: {where}</span> '
