@@ -130,6 +130,7 @@ class StepExecutor(StepContext):
         If it fails during a rolling change, changed members that have exited are rolled back.
         """
         self.show_wait, self.problems = show_wait, []
+        self.before_step = next(each.relies_on for each in self.planned if each.step is step)
         is_watched = self.to_start and Trait.AFTER_FAILURE not in step.traits
         try:
             if is_watched:
@@ -153,7 +154,6 @@ class StepExecutor(StepContext):
 
         They are watched before any member stops, and after each start.
         """
-        self.before_step = next(each.relies_on for each in self.planned if each.step is step)
         self.just_started.clear()
         if step is self.planned[0].step:
             await rollout_watch.resume_rollout(self)

@@ -102,12 +102,14 @@ async def restart_hung(silent: tuple[str, ...], context: StepContext) -> None:
 async def answers_beside_others(
     names: tuple[str, ...], context: StepContext, *, copies: bool = False
 ) -> None:
-    """Wait until they answer. In a rolling change, the end of another member ends the wait. For a
-    learner that `copies` the data, show how far it is."""
+    """Wait until they answer. For a learner that `copies` the data, show how far it is.
+
+    For such a learner, and in a rolling change, the exit of another voter ends the wait.
+    """
     async with aclosing(waits_for_answers(names, context)) as waiting:
         async for on in waiting:
             context.show_wait(on + await copied_so_far(names[0], context) if copies else on)
-            if context.to_start:
+            if context.to_start or copies:
                 await require_others_running(names, context)
 
 
