@@ -213,7 +213,12 @@ def _inside(fragment: Fragment, word: Word, value: str) -> Place:
     start = fragment.text.rfind(value, word.start, word.end)
     if value and start >= 0:
         return fragment.place(start, start + len(value))
-    return fragment.place(word.start, word.end)
+    # It is empty, or written in pieces. A correction must still keep the name of the flag.
+    name, equals, _ = fragment.text[word.start : word.end].partition("=")
+    if word.text == value or not equals:
+        return fragment.place(word.start, word.end)
+    is_in_quotes = name.count('"') % 2 or name.count("'") % 2
+    return fragment.place(word.start + len(name) + 1, word.end - 1 if is_in_quotes else word.end)
 
 
 def _has_value(words: Sequence[Word], at: int) -> bool:

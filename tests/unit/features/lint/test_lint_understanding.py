@@ -210,3 +210,23 @@ def test_one_name_for_several_hosts_is_named_and_not_corrected():
     (finding,) = found_in(f"{start} {one}", "a.sh")
     assert "the name a" in finding.what and not finding.edits
     assert found_in(f"{start} {one},{two}", "a.sh") == []
+
+
+@pytest.mark.parametrize(
+    ("wrong", "right"),
+    [
+        ("--name=", "--name=a"),
+        ('--name=""', "--name=a"),
+        ('"--name="', '"--name=a"'),
+        ('--name ""', "--name a"),
+        ('--name=x"y"', "--name=a"),
+    ],
+)
+@pytest.mark.parametrize(
+    ("file", "head"), [("etcd.service", "[Service]\nExecStart="), ("start.sh", "#!/bin/sh\n")]
+)
+def test_a_corrected_value_keeps_the_name_of_its_flag(file, head, wrong, right):
+    url = "http://10.0.0.1:2380"
+    rest = f"--data-dir=/d --initial-advertise-peer-urls={url} --initial-cluster=a={url}"
+    text = corrected(f"{head}/usr/bin/etcd {wrong} {rest}\n", file)
+    assert f"/usr/bin/etcd {right} {rest}" in text
