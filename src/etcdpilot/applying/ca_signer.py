@@ -19,6 +19,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, Signer
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
+from etcdpilot.model.steps.member_steps import ProbePeer
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority, peer_certificate
 from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
 from etcdpilot.state.passphrases import ca_passphrase, is_sealed
@@ -39,14 +40,12 @@ class SignerChanged(SpecError):
 def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
     """Commands are only taken from the cluster file, never from a state, which may be a copy."""
     from etcdpilot.pki.authority import issue, load_authority
-    from etcdpilot.pki.certificate_parser import read_certificate
 
     signer = wanted.tls.issuer.signer_of(name)
     if pair.key != KEY_IS_OUTSIDE:
         authority = load_authority(pair.certificate.encode(), pair.key.encode(), opened(pair))
         return partial(issue, authority)
-    own = read_certificate(pair.certificate.encode()).public_key
-    if signer and signer.command and own == read_certificate(chain_of(signer)).public_key:
+    if signer and signer.command and not names_other_ca(signer, pair):
         from etcdpilot.applying.outside_signer import OutsideAuthority
 
         outside = OutsideAuthority(signer.command, pair.certificate.encode())
@@ -63,8 +62,6 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
 
 def is_signing(wanted: ClusterSpec, state: StateFolder) -> bool:
     """Tell whether the cluster file names the CAs that sign now, with their keys where they are."""
-    from etcdpilot.pki.certificate_parser import read_certificate
-
     names = {client_authority(wanted), peer_authority(wanted)}
     for name in names.union(state.authorities()):
         pair, signer = state.authority(name), wanted.tls.issuer.signer_of(name)
@@ -72,10 +69,22 @@ def is_signing(wanted: ClusterSpec, state: StateFolder) -> bool:
             return False
         if (pair.key == KEY_IS_OUTSIDE) != bool(signer and signer.command):
             return False
-        own = read_certificate(pair.certificate.encode()).public_key
-        if signer and own != read_certificate(chain_of(signer)).public_key:
+        if signer and names_other_ca(signer, pair):
             return False
     return True
+
+
+def names_other_ca(signer: Signer, pair: KeptPair) -> bool:
+    """Tell whether the signer's certificate is not that of this CA of the state.
+
+    Its file may be missing: the state has a copy, against which each signature is checked.
+    """
+    from etcdpilot.pki.certificate_parser import read_certificate
+
+    if not Path(signer.certificate).exists():
+        return False
+    own = read_certificate(pair.certificate.encode()).public_key
+    return own != read_certificate(chain_of(signer)).public_key
 
 
 def opened(pair: KeptPair) -> bytes | None:
@@ -120,7 +129,7 @@ def seal(name: str, wanted: ClusterSpec, state: LockedState) -> None:
         )
 
 
-def try_outside_signers(wanted: ClusterSpec) -> None:
+def try_outside_signers(wanted: ClusterSpec, state: StateFolder) -> None:
     """Each signs a certificate for some minutes, which is thrown away. Raises SpecError."""
     own = CertificateSpec.of_client(
         ROOT, authority=client_authority(wanted), key=KeyKind(wanted.tls.key)
@@ -128,7 +137,10 @@ def try_outside_signers(wanted: ClusterSpec) -> None:
     for spec in (own, peer_certificate(wanted, wanted.members[0])) if wanted.encrypted else ():
         signer = wanted.tls.issuer.signer_of(spec.authority)
         if signer is not None and signer.command is not None:
-            issue = issuing(spec.authority, signer_pair(signer, wanted), wanted)
+            pair = state.authority(spec.authority)
+            if pair is None or Path(signer.certificate).exists():
+                pair = signer_pair(signer, wanted)
+            issue = issuing(spec.authority, pair, wanted)
             issue(replace(spec, lifetime=PROBE_LIFETIME), datetime.now(UTC))
 
 
@@ -136,7 +148,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     """Before the first step of a plan that signs: get the passphrase, and try outside signers. So
     no member is removed whose successor cannot get a certificate, and no key leaves the state
     unless a signer has it. Raises SpecError."""
-    if not any(each.step.signs for each in agreed.steps):
+    if not any(each.step.signs or isinstance(each.step, ProbePeer) for each in agreed.steps):
         return
     from etcdpilot.pki.keys import load_key
 
@@ -151,7 +163,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
             load_key(key.encode(), ca_passphrase(), source=signer.key)
     require_signers(agreed, wanted, state)
     if wanted.tls.issuer.signers:
-        try_outside_signers(wanted)
+        try_outside_signers(wanted, state)
 
 
 def require_signers(

@@ -21,7 +21,12 @@ from etcdpilot.model.spec.consumers import (
 )
 from etcdpilot.model.spec.files import FileToWrite, LeafCertificate, LeafKey
 from etcdpilot.model.steps.consumer_steps import PauseFailover, UpdateConsumer, UpdateKubeadm
-from etcdpilot.observing.installed.consumer_files import look_at_files, read_template
+from etcdpilot.observing.installed.consumer_files import (
+    look_at_files,
+    look_at_secret,
+    password_for,
+    read_template,
+)
 from etcdpilot.rendering.consumer_commands import (
     check_after_update,
     reload_command,
@@ -36,7 +41,6 @@ from etcdpilot.rendering.patroni_commands import may_restart_command, restart_co
 from etcdpilot.state.clients import forget_clients
 from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
-from etcdpilot.state.users import password_of
 
 PAUSED_SECONDS = 30.0  # Patroni looks for a pause every 10 s
 
@@ -51,7 +55,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> None:
     if consumer.secret is not None:
         from etcdpilot.applying.client_secrets import update_secret
 
-        access = access_in(step, consumer, context)
+        access = access_in(step, consumer, await look_at_secret(consumer), context)
         await update_secret(consumer, files, access, context)
         return
     async with open_consumer(consumer) as host:
@@ -59,7 +63,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> None:
         files = [with_other_authorities(file, step, consumer, observed, context) for file in files]
         replaced = replaced_certificates(step, observed)
         settings = observed.text(consumer.file)
-        access = access_in(step, consumer, context)
+        access = access_in(step, consumer, observed, context)
         changed = tuple(changed_settings(access, consumer, settings))
         note = RESTART_NEEDED if step.restarts else RELOAD_NEEDED
         waiting = FileToWrite(consumer.waiting, 0o644, "", note.encode())
@@ -165,13 +169,18 @@ def replaced_certificates(step: UpdateConsumer, observed: ConsumerObservation) -
     return frozenset(facts.fingerprint for path in paths if (facts := observed.certificate(path)))
 
 
-def access_in(step: UpdateConsumer, consumer: ConsumerSpec, context: StepContext) -> ConsumerAccess:
+def access_in(
+    step: UpdateConsumer,
+    consumer: ConsumerSpec,
+    observed: ConsumerObservation,
+    context: StepContext,
+) -> ConsumerAccess:
     """With the password of its user, which is not part of a plan."""
     user = password_user(consumer, context.wanted)
     access = replace(ConsumerAccess(step.urls, *step.paths), server_name=step.server_name)
-    if user is None:
+    if user is None or not step.urls:  # without URLs, its settings are not written
         return access
-    if (password := password_of(context.state, user)) is None:
+    if (password := password_for(consumer, user, observed, context.state)) is None:
         raise SpecError(
             f"This machine does not have the password of {user.name}, which a consumer needs.",
             remedy=Remedy("To see how to get one:", Command("plan")),

@@ -16,7 +16,7 @@ from etcdpilot.applying import root_password
 from etcdpilot.applying.consumer_checks import check_since, lasting_failure
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, SpecError
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
@@ -40,9 +40,9 @@ from etcdpilot.state.users import (
     keep_root_password,
     note_checked,
     note_login,
-    password_of,
     provide_password,
     root_passwords,
+    usable_password,
 )
 
 if TYPE_CHECKING:
@@ -166,13 +166,12 @@ async def record_restored_logins(context: StepContext, *, is_recovery: bool) -> 
     before = state.read(LOGINS).digests
     had_none = [digest_of(each.cluster_id, NO_PASSWORD) for each in state.former()[-1:]]
     for user in (operator_user(wanted.encrypted), *wanted.auth.users):
-        with suppress(SpecError):  # `apply` reports a file that cannot be read
-            password = password_of(state, user)
-            if password is None:
-                continue
-            still_has_none = is_recovery and not password and before.get(user.name) in had_none
-            if still_has_none or await has_password(user.name, password, auth_of(context)):
-                note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
+        password = usable_password(state, user)
+        if password is None:
+            continue
+        still_has_none = is_recovery and not password and before.get(user.name) in had_none
+        if still_has_none or await has_password(user.name, password, auth_of(context)):
+            note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
 
 
 async def has_password(user: str, password: str, auth: Auth) -> bool:
@@ -265,7 +264,7 @@ async def replace_passwords(context: StepContext) -> None:
     `require_access`."""
     there = await auth_of(context).users()
     for user in users_with_certificates(context):
-        if user.name in there and password_of(context.state, user) is not None:
+        if user.name in there and usable_password(context.state, user) is not None:
             await set_login(user, context, new=False)
 
 
@@ -294,12 +293,11 @@ async def require_listed_administrators(context: StepContext) -> None:
 
 
 async def require_access(context: StepContext) -> None:
-    """ClusterFailed unless etcdpilot and all users with a password can log in."""
+    """ClusterFailed unless etcdpilot and all users whose password it has can log in."""
     auth = auth_of(context)
     await auth.users()
     for user in context.wanted.auth.users if context.wanted.auth else ():
-        if user.login is Login.PASSWORD:
-            password = provide_password(context.state, user)
+        if password := usable_password(context.state, user):
             try:
                 await auth.check_password(user.name, password)
             except Denied as error:

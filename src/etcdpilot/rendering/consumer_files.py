@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateSpec, KeyKind
-from etcdpilot.model.spec.client_secrets import CA, CERTIFICATE, KEY
+from etcdpilot.model.spec.client_secrets import CA, CERTIFICATE, KEY, PASSWORD, USERNAME
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.spec.files import (
@@ -77,6 +77,20 @@ def password_user(consumer: ConsumerSpec, wanted: ClusterSpec) -> UserSpec | Non
     """The etcd user of the program, if it logs in with a password."""
     user = wanted.auth.user(consumer.etcd_user) if wanted.auth else None
     return user if user is not None and user.login is Login.PASSWORD else None
+
+
+def present_password(
+    consumer: ConsumerSpec, observed: ConsumerObservation, user: str
+) -> str | None:
+    """Return the password with which the program logs in as this user now, if that can be read."""
+    if (secret := consumer.secret) is not None:
+        name, password = (observed.text(secret.path(key)) for key in (USERNAME, PASSWORD))
+        return password if name == user and password else None
+    with suppress(ValueError):
+        settings = read_settings(consumer.program, observed.text(consumer.file))
+        if settings is not None and settings.user == user and settings.password:
+            return settings.password
+    return None
 
 
 def place_of(

@@ -6,6 +6,7 @@ with the ID of the cluster: a restored cluster has a new ID, and the passwords o
 
 import hashlib
 import os
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -13,7 +14,15 @@ from pathlib import Path
 from etcdpilot.files.permissions import require_private, require_trusted
 from etcdpilot.files.user_files import read_password
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.users import ROOT, AuthSpec, Login, UserSpec, password_file_name
+from etcdpilot.model.spec.users import (
+    ROOT,
+    AuthSpec,
+    Login,
+    UnusablePassword,
+    UserSpec,
+    operator_user,
+    password_file_name,
+)
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.record_types import Record
 from etcdpilot.state.records import LOGINS, PASSWORDS, ROOT_PASSWORDS
@@ -55,18 +64,38 @@ def password_of(state: StateFolder, user: UserSpec) -> str | None:
     return found
 
 
-def require_password_files(state: StateFolder, auth: AuthSpec) -> None:
-    """SpecError if a file that the cluster file names is missing."""
-    for user in auth.users:
-        if user.password_file and password_of(state, user) is None:
-            raise SpecError(
-                f"The password of {user.name} is missing.",
-                remedy="Write it into the file that its `password-file` names, in one line.",
-            )
+def usable_password(state: StateFolder, user: UserSpec) -> str | None:
+    """Return the user's password, or None if its file is missing or cannot be used.
+
+    For code that can do without it: an existing user then keeps its password.
+    """
+    try:
+        return password_of(state, user)
+    except SpecError:
+        return None
+
+
+def unusable_passwords(state: StateFolder, auth: AuthSpec) -> Iterator[UnusablePassword]:
+    """Yield the users whose password can neither be read nor be made up."""
+    for user in (operator_user(encrypted=True), *auth.users):
+        try:
+            require_password_file(state, user)
+        except SpecError as error:
+            yield UnusablePassword(user.name, error.summary, error.advice)
+
+
+def require_password_file(state: StateFolder, user: UserSpec) -> None:
+    """Raise SpecError if the user's file cannot be used, or its `password-file` is missing."""
+    if password_of(state, user) is None and user.password_file:
+        raise SpecError(
+            f"The password of {user.name} is missing.",
+            remedy="Write it into the file that its `password-file` names, in one line.",
+        )
 
 
 def provide_password(state: LockedState, user: UserSpec) -> str:
     """Its password, which is created if etcdpilot keeps it and there is none."""
+    require_password_file(state, user)
     found = password_of(state, user)
     if found is not None:
         return found

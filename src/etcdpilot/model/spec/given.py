@@ -134,7 +134,7 @@ class GivenObservation:
 
     `hashes` and `key_hashes`: by path, the SHA-256 of the certificates and of the key in a file, as
     clean PEM. One file may have both. `saved_keys`: the SHA-256 of files of keys as they were
-    saved, if etcd can read them so.
+    saved, if etcd can read them so. `missing`: the user's files that this machine lacks.
     """
 
     hashes: tuple[tuple[str, str], ...] = ()
@@ -146,6 +146,7 @@ class GivenObservation:
     signers: tuple[tuple[str, SignerObservation], ...] = ()  # by the name of the authority
     key_hashes: tuple[tuple[str, str], ...] = ()
     saved_keys: tuple[tuple[str, str], ...] = ()
+    missing: tuple[str, ...] = ()
 
     def sha256(self, file: ProvidedFile) -> str:
         """Empty if the file is missing, or cannot be used."""
@@ -155,8 +156,9 @@ class GivenObservation:
         """Whether etcd reads the content of `file` from `there`.
 
         Comments and line ends do not count: writing a file of CAs again would cost a restart.
+        If this machine lacks the file, the installed copy stays.
         """
-        if there.sha256 == self.sha256(file):
+        if file.path in self.missing or there.sha256 == self.sha256(file):
             return True
         if file.is_key:  # never read from a host
             return (file.path, there.sha256) in self.saved_keys

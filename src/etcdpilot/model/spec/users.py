@@ -6,10 +6,12 @@ from enum import Enum
 from urllib.parse import quote
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.sentences import quoted
 
 ROOT = "root"  # the user and the role that may do everything; etcdpilot itself uses it
+UNKNOWN_PASSWORD = "(not created yet)"  # differs from what any program has in its settings
 
 
 class Login(Enum):
@@ -64,6 +66,15 @@ class UserSpec:
     roles: tuple[str, ...]
     login: Login
     password_file: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class UnusablePassword:
+    """Says why the file with a user's password cannot be used on this machine."""
+
+    user: str
+    problem: str
+    remedy: Advice
 
 
 def password_file_name(user: str) -> str:

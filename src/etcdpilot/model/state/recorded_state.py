@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.given import NOTHING_GIVEN, GivenObservation
+from etcdpilot.model.spec.users import UnusablePassword
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.rotation import Rotation
 
@@ -162,6 +163,7 @@ class RecordedState:
         IssuedClient, ...
     ] = ()  # the newest certificate of each client that was issued from here
     has_root_password: bool = False  # of etcd's user root
+    unusable_passwords: tuple[UnusablePassword, ...] = ()
     members_back_up: bool = False  # with timers on their hosts
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`

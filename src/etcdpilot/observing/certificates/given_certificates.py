@@ -86,8 +86,10 @@ def look_at_given(
 ) -> GivenObservation:
     paths = (path for use in uses(wanted, given) for path in use.files)
     texts = {path: read(root / path) for path in dict.fromkeys(paths)}
+    own_files = (path for path in texts if not (is_imported(path) or secret_of(path)))
     return replace(
         digests_of(texts),
+        missing=tuple(path for path in own_files if texts[path] is None),
         pairs=tuple(look_at_pair(use, texts, root, now) for use in uses(wanted, given)),
         authorities=tuple(authority_findings(given, texts, now)),
     )

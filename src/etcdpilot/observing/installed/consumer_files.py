@@ -14,34 +14,54 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.client_secrets import ENDPOINTS, PASSWORD, USERNAME
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, KubeadmConfig, Program
-from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
+from etcdpilot.model.spec.users import UNKNOWN_PASSWORD, UserSpec
+from etcdpilot.rendering.consumer_files import (
+    default_paths,
+    named_paths,
+    password_user,
+    present_password,
+)
 from etcdpilot.rendering.consumer_settings import worker_user
 from etcdpilot.rendering.consumer_trust import SYSTEM, trusted_before
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.users import NO_PASSWORD, password_of
-
-NOT_CREATED_YET = "(not created yet)"  # differs from what any program has in its settings
+from etcdpilot.state.records import LOGINS
+from etcdpilot.state.users import usable_password
 
 ConsumersObservation = tuple[tuple[str, Known[ConsumerObservation] | Unknown], ...]
 
 
 async def look_at_consumers(wanted: ClusterSpec, state: StateFolder) -> ConsumersObservation:
     """By title."""
-    users = [password_user(consumer, wanted) for consumer in wanted.consumers]
-    passwords = [
-        (password_of(state, user) or NOT_CREATED_YET) if user else NO_PASSWORD for user in users
-    ]
-    found = await asyncio.gather(*map(look_at_consumer, wanted.consumers, passwords))
-    return tuple(zip((each.title for each in wanted.consumers), found, strict=True))
+    found = await asyncio.gather(*map(look_at_consumer, wanted.consumers))
+    observations = []
+    for consumer, observed in zip(wanted.consumers, found, strict=True):
+        user = password_user(consumer, wanted)
+        if user is not None and isinstance(observed, Known):
+            password = password_for(consumer, user, observed.value, state) or UNKNOWN_PASSWORD
+            observed = Known(replace(observed.value, password=password))
+        observations.append((consumer.title, observed))
+    return tuple(observations)
 
 
-async def look_at_consumer(
-    consumer: ConsumerSpec, password: str = NO_PASSWORD
-) -> Known[ConsumerObservation] | Unknown:
+def password_for(
+    consumer: ConsumerSpec, user: UserSpec, observed: ConsumerObservation, state: StateFolder
+) -> str | None:
+    """Return the password with which the consumer must log in, or None if it is not known yet.
+
+    If this machine lacks a password that was set before, the consumer keeps the one that it has.
+    """
+    if password := usable_password(state, user):
+        return password
+    if user.password_file or user.name in state.read(LOGINS).digests:
+        return present_password(consumer, observed, user.name)
+    return None
+
+
+async def look_at_consumer(consumer: ConsumerSpec) -> Known[ConsumerObservation] | Unknown:
     """Unknown if its host or its template cannot be read."""
     try:
         if consumer.secret is not None:
-            return Known(replace(await look_at_secret(consumer), password=password))
+            return Known(await look_at_secret(consumer))
         template = read_template(consumer)
         async with open_consumer(consumer) as host:
             observed = await look_at_files(consumer, host)
@@ -51,7 +71,7 @@ async def look_at_consumer(
         return Unknown(error.summary, error.advice)
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
-    return Known(replace(observed, template=template, password=password))
+    return Known(replace(observed, template=template))
 
 
 async def look_at_secret(consumer: ConsumerSpec) -> ConsumerObservation:

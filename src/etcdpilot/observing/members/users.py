@@ -22,7 +22,7 @@ from etcdpilot.model.spec.users import (
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, cause_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LOGINS
-from etcdpilot.state.users import NO_PASSWORD, digest_of, password_of
+from etcdpilot.state.users import NO_PASSWORD, digest_of, usable_password
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.auth import Auth
@@ -50,7 +50,7 @@ async def look_at_users(
         return Unknown("etcd did not answer in time")
     expected = (operator_user(wanted.encrypted), *auth.users)
     recorded = state.read(LOGINS)
-    passwords = {user.name: password_of(state, user) for user in expected}
+    passwords = {user.name: usable_password(state, user) for user in expected}
     had_none = digest_of(cluster_id, NO_PASSWORD)  # the cluster file asks for its first one
     unknown = tuple(
         name
@@ -120,7 +120,7 @@ async def with_other_passwords(
     due = set(found.logins_due) & dict(found.users).keys() if found.enabled else set()
     refused = []
     for user in users:
-        if user.name in due and (password := password_of(state, user)):
+        if user.name in due and (password := usable_password(state, user)):
             try:
                 await connection.client().auth.check_password(user.name, password)
             except ClusterFailed as error:

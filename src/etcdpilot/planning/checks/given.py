@@ -18,13 +18,17 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.units import time_text
+from etcdpilot.planning.checks.files import differing
 from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
 
 UNTOUCHED = "Nothing was changed."
 
 
 def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse user-provided CAs, signers or certificates with which the cluster would not work."""
+    """Refuse user-provided CAs, signers or certificates with which the cluster would not work.
+
+    A file that this machine lacks counts only if somebody must get certificates that depend on it.
+    """
     wanted, recorded = inputs.wanted, inputs.recorded
     given = wanted.tls.issuer.provided_files
     yield from signer_refusals(recorded)
@@ -33,15 +37,15 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if given.imported and not recorded.given.hashes:
         yield nothing_imported()
         return
+    missing, receiving = recorded.given.missing, receivers(inputs)
     for finding in recorded.given.authorities:
-        if finding.stops:
-            yield Refusal(
-                f"The CA in {source_name(finding.where)} {finding.what}.",
-                finding.why,
-                remedy_for_authority(given),
-                "REF-023",
-            )
-    unusable = [pair for pair in recorded.given.pairs if stopping_findings(pair)]
+        if finding.stops and (receiving or finding.where not in missing):
+            yield authority_refusal(finding, given)
+    unusable = []
+    for pair in recorded.given.pairs:
+        unneeded = () if pair.owner in receiving else missing
+        if any(finding.where not in unneeded for finding in stopping_findings(pair)):
+            unusable.append(pair)
     if given.imported and unusable:
         yield needs_requests(unusable, recorded.given.pairs)
     else:
@@ -50,6 +54,36 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         answers = isinstance(inputs.observed.etcd.members, Known)
         yield crossing(recorded.given.breaks, given, answers=answers)
     yield from clock_refusals(inputs)
+
+
+def receivers(inputs: PlanningInput) -> set[str]:
+    """Name the members, and etcdpilot itself, whose copies of provided files must be written."""
+    names = set() if inputs.recorded.has_operator else {OPERATOR_PAIR}
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        files = inputs.files[member.name]
+        provided = tuple(file for file in files if isinstance(file.content, ProvidedFile))
+        if differing(provided, host, inputs.recorded, inputs.now):
+            names.add(member.name)
+    return names
+
+
+def missing_file_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse each provided file that this machine lacks, for a command that compares them all."""
+    given, observed = inputs.wanted.tls.issuer.provided_files, inputs.recorded.given
+    if given is None:
+        return
+    for finding in observed.authorities:
+        if finding.where in observed.missing:
+            yield authority_refusal(finding, given)
+    for pair in observed.pairs:
+        if any(finding.where in observed.missing for finding in pair.findings):
+            yield refusal(pair, issue_again(pair))
+
+
+def authority_refusal(finding: Finding, given: GivenFiles) -> Refusal:
+    """Build the refusal of a user-provided file of CAs."""
+    what = f"The CA in {source_name(finding.where)} {finding.what}."
+    return Refusal(what, finding.why, remedy_for_authority(given), "REF-023")
 
 
 def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

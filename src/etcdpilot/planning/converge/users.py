@@ -18,6 +18,7 @@ from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.users import (
     ROOT,
+    UNKNOWN_PASSWORD,
     AuthObservation,
     AuthSpec,
     Login,
@@ -38,6 +39,7 @@ from etcdpilot.model.steps.user_steps import (
     SaveUser,
     UserStep,
 )
+from etcdpilot.planning.converge.consumers import reachable
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 
 # etcd#21538
@@ -173,6 +175,7 @@ def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refu
         return
     yield from unknown_user_refusals(auth, observed)
     steps = tuple(steps)
+    yield from unusable_password_refusals(inputs, steps)
     yield from unknown_password_refusals(inputs, auth, observed, steps)
     if not auth.enabled:
         return
@@ -214,16 +217,29 @@ def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator
         )
 
 
+def unusable_password_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse to create a user, or to give it its first password, if its file cannot be used."""
+    logins = {step.user for step in steps if isinstance(step, SaveUser) and step.login}
+    for unusable in inputs.recorded.unusable_passwords:
+        if unusable.user in logins:
+            why = f"The plan must set the password of {quoted(unusable.user)}. Nothing was changed."
+            yield Refusal(unusable.problem, why, unusable.remedy, "REF-031")
+
+
 def unknown_password_refusals(
     inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation, steps: Sequence[Step]
 ) -> Iterator[Refusal]:
     """Refuse if the plan needs a user's password, and this machine does not have it.
 
-    It needs those of consumers' users, all when it enables authentication, and that of root when
-    TLS is turned off. etcd tells no password, and a new one would lock out whoever uses the present
-    one.
+    It needs that of a consumer that lacks it, all when it enables authentication, and that of root
+    when TLS is turned off. etcd tells no password, and a new one would lock out whoever uses the
+    present one.
     """
-    needs = {each.etcd_user: f"{each.title} logs in with it" for each in inputs.wanted.consumers}
+    needs = {}
+    updated = {step.consumer for step in steps if isinstance(step, UpdateConsumer) and step.urls}
+    for consumer, settings in reachable(inputs):
+        if consumer.title in updated and settings.password == UNKNOWN_PASSWORD:
+            needs[consumer.etcd_user] = f"{consumer.title} logs in with it"
     if any(isinstance(step, EnableAuthentication) for step in steps):
         why = "Any client could have set it, because authentication is not enabled yet"
         needs = dict.fromkeys(observed.unknown_passwords, why) | needs
@@ -233,18 +249,25 @@ def unknown_password_refusals(
         yield Refusal(
             f"This machine does not have the password of {listed(tuple(map(quoted, names)))}.",
             f"{needs[names[0]]}. A new one would lock out the clients that use the present one.",
-            advice_on_passwords(names),
+            advice_on_passwords(inputs, names),
             "REF-031",
         )
 
 
-def advice_on_passwords(names: Sequence[str]) -> Remedy:
+def advice_on_passwords(inputs: PlanningInput, names: Sequence[str]) -> Remedy:
     """Advise how to supply these users' present passwords, or to set new ones."""
-    files = listed(tuple(f"passwords/{password_file_name(name)}" for name in names))
-    return Remedy(
-        f"Write the present password into {files} in the state directory, with mode 0600. Or set a new one:",
-        Command("apply").option("--new-password", *names),
-    )
+    unusable = {each.user: each for each in inputs.recorded.unusable_passwords}
+    advice: list[Advice | Command] = []
+    for name in names:
+        if name in unusable:
+            advice += (unusable[name].problem, unusable[name].remedy)
+    if kept_in_state := [name for name in names if name not in unusable]:
+        files = listed(tuple(f"passwords/{password_file_name(name)}" for name in kept_in_state))
+        advice += (
+            f"Write the present password into {files} in the state directory, with mode 0600. Or set a new one:",
+            Command("apply").option("--new-password", *kept_in_state),
+        )
+    return Remedy(*advice)
 
 
 def removal(others: Sequence[str]) -> Command:
@@ -331,11 +354,14 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
         yield f"Users and roles were not compared with the cluster file: {inputs.observed.users.why}."
     observed = present(inputs)
     is_about_users = any(isinstance(step, SaveUser) for step in steps)
-    if observed is not None and observed.unknown_passwords and is_about_users:
-        names = observed.unknown_passwords
+    names = observed.unknown_passwords if observed else ()
+    if not is_about_users:  # whoever has named a file, or has changed one, expects it to count
+        unusable = {each.user for each in inputs.recorded.unusable_passwords}
+        names = tuple(name for name in names if name in unusable)
+    if names:
         yield Remedy(
             f"The password of {listed(tuple(map(quoted, names)))} stays as it is. This machine does not have it.",
-            advice_on_passwords(names),
+            advice_on_passwords(inputs, names),
         )
     if any(isinstance(step, EnableAuthentication) for step in steps):
         if not wanted.encrypted:

@@ -12,12 +12,14 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
+from etcdpilot.model.spec.users import operator_user
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
+from etcdpilot.state.users import password_of
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
 from etcdpilot.workflows.change.planning_input import (
     look,
@@ -44,15 +46,33 @@ if TYPE_CHECKING:
 STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
 
 
-async def plan(context: ClusterContext) -> Plan:
-    """Observe the cluster and plan `apply`. For a new cluster, choose its token first."""
+async def plan(context: ClusterContext, *, compares_inputs: bool = False) -> Plan:
+    """Observe the cluster and plan `apply`. For a new cluster, choose its token first.
+
+    A plan needs only the passwords and certificates that its steps use. With `compares_inputs`,
+    the command is meant to roll out changes of these files, so a faulty one stops it.
+    """
     await settle_bootstrap(context)
     await include_returned_hosts(context)
     inputs = await look_at_whole_cluster(context)
     full_plan = plan_from_inputs(context, inputs)
+    if compares_inputs:
+        full_plan = with_inputs_required(context, inputs, full_plan)
     if inputs.has_formed:
         return full_plan
     return await with_stored_backups(context, full_plan)
+
+
+def with_inputs_required(context: ClusterContext, inputs: PlanningInput, full_plan: Plan) -> Plan:
+    """Refuse the plan if a provided certificate is missing, and raise SpecError for a password file
+    that exists but cannot be used. Without its file, an existing user keeps its password."""
+    from etcdpilot.planning.checks.given import missing_file_refusals
+
+    wanted = context.wanted
+    if wanted.auth is not None:
+        for user in (operator_user(wanted.encrypted), *wanted.auth.users):
+            password_of(context.state, user)
+    return replace(full_plan, refusals=full_plan.refusals or tuple(missing_file_refusals(inputs)))
 
 
 async def with_stored_backups(context: ClusterContext, first_start: Plan) -> Plan:

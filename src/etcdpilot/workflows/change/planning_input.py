@@ -17,7 +17,7 @@ from etcdpilot.observing.recorded_state import open_connection, remember, rememb
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.schedules import apply_schedules_members
-from etcdpilot.state.users import require_password_files
+from etcdpilot.state.users import unusable_passwords
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
@@ -137,7 +137,6 @@ async def with_users_observed(context: ClusterContext, inputs: PlanningInput) ->
         return inputs
     from etcdpilot.observing.members.users import look_at_users
 
-    require_password_files(context.state, auth)
     if not inputs.observed.membership.quorum.holds:
         return inputs
     users = await look_at_users(
@@ -170,10 +169,14 @@ def record_identity(context: ClusterContext) -> RecordedState:
 def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedState:
     """Add the certificates or the signer that the user provides to the recorded state.
 
-    It also notes which CA keys are kept elsewhere, and whether the members take backups themselves.
+    It also notes which CA keys are kept elsewhere, which passwords cannot be read, and whether the
+    members take backups themselves.
     """
     on_members = recorded.members_back_up or apply_schedules_members(context.wanted)
     recorded = replace(recorded, members_back_up=on_members)
+    if context.wanted.auth is not None:
+        unusable = tuple(unusable_passwords(context.state, context.wanted.auth))
+        recorded = replace(recorded, unusable_passwords=unusable)
     issuer = context.wanted.tls.issuer
     authorities = (
         replace(each, is_outside=is_outside(context.state, each.name))

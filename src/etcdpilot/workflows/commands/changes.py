@@ -47,7 +47,8 @@ def apply(
     from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
 
     checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
-    change = Change("apply", plan=operations.plan, waived=checks, show_retention=with_retention_cut)
+    plan = partial(operations.plan, compares_inputs=True)
+    change = Change("apply", plan=plan, waived=checks, show_retention=with_retention_cut)
     if not new_password:
         return change
     from etcdpilot.workflows.change.new_passwords import with_new_passwords

@@ -81,4 +81,4 @@ async def read_keys(cluster: MaintainedCluster) -> None:
     state = cluster.state
     for name in state.authorities():
         load(name, state)
-    await asyncio.to_thread(try_outside_signers, cluster.wanted)
+    await asyncio.to_thread(try_outside_signers, cluster.wanted, state)

@@ -1,0 +1,120 @@
+"""A file that the cluster file names stops only the commands that use it, before they write."""
+
+import shutil
+
+import pytest
+
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.generators.simulate.world import patroni
+from tests.simulation.story_steps import must
+
+
+def give_password_file(user, name, roles=("orders",)):
+    file = user.site.file.parent / f"{name}.pw"
+    file.write_text(f"secret-of-{name}\n")
+    file.chmod(0o600)
+    with user.site.editing() as document:
+        document["auth"]["users"].append(
+            {"name": name, "roles": list(roles), "password-file": file.name}
+        )
+    return file
+
+
+def survive_an_outage(user):
+    """Run the commands of a bad night. Each must succeed."""
+    must(user, "status")
+    must(user, "backup save")
+    for damage in ("stop", "wipe"):
+        fault(user, damage, 1)
+        must(user, "repair --yes")
+    fault(user, "wipe", 1)
+    fault(user, "wipe", 2)
+    assert "etcdpilot repair" in must(user, "doctor", code=1)
+    must(user, "repair --yes --rebuild")
+    must(user, "restore latest --yes")
+
+
+@pytest.mark.parametrize(
+    "spoil", [lambda file: file.unlink(), lambda file: file.chmod(0o644)], ids=["missing", "open"]
+)
+def test_the_password_file_of_an_application_blocks_no_recovery(begin, spoil):
+    user = begin(auth=True)
+    file = give_password_file(user, "ledger")
+    must(user, "apply --yes")
+    spoil(file)
+    must(user, "doctor")
+    survive_an_outage(user)
+    assert user.world.leader.store.users["ledger"].password == "secret-of-ledger"
+
+
+def test_apply_keeps_a_password_whose_file_is_missing_and_refuses_a_faulty_file(begin):
+    user = begin(auth=True)
+    file = give_password_file(user, "ledger")
+    must(user, "apply --yes")
+    file.chmod(0o644)
+    assert "chmod 600" in must(user, "apply --yes", code=2)
+    file.unlink()
+    assert "The password of ledger stays as it is" in must(user, "apply --yes")
+    assert user.world.leader.store.users["ledger"].password == "secret-of-ledger"
+
+
+def test_a_new_user_without_its_file_is_refused_before_the_first_write(begin):
+    user = begin(auth=True)
+    give_password_file(user, "ledger", roles=("other",)).unlink()
+    with user.site.editing() as document:
+        permissions = [{"access": "read", "key": "/a"}]
+        document["auth"]["roles"].append({"name": "other", "permissions": permissions})
+    changes = user.world.changes
+    assert "The password of ledger is missing" in must(user, "apply --yes", code=3)
+    assert user.world.changes == changes
+    must(user, "status")
+    fault(user, "wipe", 1)
+    must(user, "repair --yes")
+    assert "ledger" not in user.world.leader.store.users
+
+
+def test_a_consumer_keeps_its_password_when_it_gets_new_endpoints(begin):
+    user = begin(auth=True, consumers=True)
+    password = user.site.password_of("patroni")
+    (user.site.state / "passwords/patroni").unlink()
+    fault(user, "lose", 2)
+    must(user, f"repair --yes --lost etcd-2 --new-host {HOSTS[3]}")
+    settings = user.world.machines[PATRONI_HOST].files[patroni.SETTINGS].content.decode()
+    assert HOSTS[3] in settings and password in settings
+    assert user.world.leader.store.users["patroni"].password == password
+
+
+def test_provided_certificates_are_needed_only_by_apply_and_by_a_new_host(begin):
+    user = begin(tls="given")
+    shutil.rmtree(user.site.file.parent / "pki")
+    survive_an_outage(user)
+    changes = user.world.changes
+    assert "member.crt, is missing" in must(user, "apply --yes", code=3)
+    assert "is missing" in must(user, f"member add etcd-3 {HOSTS[3]} --yes", code=3)
+    assert user.world.changes == changes
+
+
+def test_the_certificate_of_a_signer_is_taken_from_the_state(begin):
+    user = begin(tls="signer")
+    copy = shutil.copy(user.site.file.parent / "vault.crt", user.site.home / "ca.crt")
+    with user.site.editing() as document:
+        document["tls"]["signer"]["cert"] = str(copy)
+    must(user, "apply --yes")
+    copy.unlink()
+    survive_an_outage(user)
+    must(user, "pki renew --yes")
+
+
+def test_files_for_other_tasks_block_no_recovery(begin):
+    user = begin(consumers=True)
+    with user.site.editing() as document:
+        store = {"store": "s3://bucket/etcd", "endpoint": "http://127.0.0.1:1"}
+        document["backup"]["copy"] = store | {"credentials-file": "gone.ini"}
+        document["etcd"]["source"] = {"directory": "/gone"}
+        document["hosts"] = {"ssh": {"sudo-password-file": "gone"}}
+        document["upkeep"]["notify"] = {"command": "/gone/notify", "apprise": "gone.yaml"}
+        document["upkeep"]["heartbeat-file"] = "gone"
+        other = {"program": "other", "name": "shop", "hosts": [HOSTS[5]], "unit": "shop"}
+        document["consumers"].append(other | {"file": "/etc/shop.conf", "template": "gone.tmpl"})
+    survive_an_outage(user)
