@@ -965,7 +965,7 @@ spec:
                 type: object
                 properties:
                   from:
-                    description: latest, empty, or a backup's name.
+                    description: latest, volumes, empty, a backup's name, or MEMBER:pvc/CLAIM.
                     type: string
                   secret:
                     description: Secret with the backup's `key`.
@@ -975,7 +975,7 @@ spec:
                 - rule: dyn(self).all(key, key in ['from', 'secret'])
                   message: 'has an unknown key; keys here: from, secret'
                 nullable: true
-                description: The data of the first start, if the store has backups.
+                description: The data of the first start, if there are backups or old volumes.
             x-kubernetes-preserve-unknown-fields: true
             x-kubernetes-validations:
             - rule: dyn(self).all(key, key in ['token', 'etcd', 'hosts', 'tls', 'members', 'backup', 'upkeep', 'consumers',

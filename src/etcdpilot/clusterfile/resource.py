@@ -53,6 +53,7 @@ ALLOWED = keys(
     auth=keys("enabled roles", users=keys("name roles login")),
     consumers=keys("program name etcd-user secret workloads"),
 )
+START_NAME = r"([a-z0-9][\w.-]*:pvc/|\w[\w.-]*/)?\w[\w.-]*"  # a backup or a claim, never a path
 HEAD = "# Made from {}. Changes of this file are lost.\n"
 
 
@@ -127,7 +128,7 @@ def other_problems(spec: Mapping[str, Any]) -> Iterator[tuple[Path, str]]:
     if section(spec, "hosts").get("kind", "kubernetes") != "kubernetes":
         yield ("hosts", "kind"), "can only be kubernetes; remove it"
     for key, value in section(spec, "start").items():
-        if not isinstance(value, str) or not re.fullmatch(r"\w[\w.-]*(/\w[\w.-]*)?", value):
+        if not isinstance(value, str) or not re.fullmatch(START_NAME, value):
             yield ("start", key), "must be one name"
     if spec.get("backup") is not None:
         yield from store_problems(section(spec, "backup"), ("backup",))

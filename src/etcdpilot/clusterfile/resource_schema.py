@@ -28,7 +28,10 @@ DESCRIPTIONS: dict[Path, str] = {  # where those of the cluster file do not appl
     ("backup", "schedule"): "hourly, daily, weekly, or an interval such as 6h.",
     ("backup", "stream"): "Record every change. `stream: true` is enough.",
 }
-START = {"from": "latest, empty, or a backup's name.", "secret": "Secret with the backup's `key`."}
+START = {
+    "from": "latest, volumes, empty, a backup's name, or MEMBER:pvc/CLAIM.",
+    "secret": "Secret with the backup's `key`.",
+}
 
 
 def spec_schema() -> Schema:
@@ -42,7 +45,9 @@ def spec_schema() -> Schema:
     keys["members"]["description"] = "How many. Three survive one failure, and five survive two."
     start = {key: {"description": text, "type": "string"} for key, text in START.items()}
     keys["start"] = {**closed_object(start), "nullable": True}
-    keys["start"]["description"] = "The data of the first start, if the store has backups."
+    keys["start"]["description"] = (
+        "The data of the first start, if there are backups or old volumes."
+    )
     return {"description": "A cluster file of etcdpilot.", **closed_object(keys)}
 
 

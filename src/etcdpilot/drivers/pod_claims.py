@@ -6,6 +6,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import datetime
 
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.errors import KubeForbidden, KubeRejected
@@ -17,6 +18,7 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import (
     DATA_LABEL,
     GROUP,
+    MEMBER_LABEL,
     ClaimState,
     amount,
     claim_name,
@@ -45,6 +47,14 @@ class Claim:
     @property
     def name(self) -> str:
         return str(self.document["metadata"]["name"])
+
+    @property
+    def member(self) -> str:
+        return str(self.document["metadata"]["labels"].get(MEMBER_LABEL, ""))
+
+    @property
+    def created(self) -> datetime:
+        return datetime.fromisoformat(self.document["metadata"]["creationTimestamp"])
 
     @property
     def generation(self) -> int:
@@ -111,6 +121,11 @@ class Claim:
         """Somebody has deleted it or its volume. A pod that runs still has the files."""
         is_lost = self.document.get("status", {}).get("phase") == "Lost"
         return is_lost or "deletionTimestamp" in self.document["metadata"]
+
+    @property
+    def may_have_data(self) -> bool:
+        """Whether a member has run with it, and a new pod can still mount it."""
+        return bool(self.member) and self.has_run and not (self.is_going or self.has_no_volume)
 
 
 @dataclass(frozen=True)

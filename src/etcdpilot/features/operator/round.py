@@ -189,7 +189,7 @@ class Round:
             return
         try:
             if self.invalid is None:
-                await settle_first_start(self.report, self.cluster)
+                await settle_first_start(self.report, self.cluster, self.problems)
         except EtcdpilotError as error:
             self.not_started = StatusProblem.of_error("NotStarted", error)
             return

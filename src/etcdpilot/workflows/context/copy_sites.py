@@ -17,12 +17,13 @@ from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retir
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, ClaimState, amount
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, ClaimState, amount
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.records import FORMER_MACHINES, KEPT_DATA, LEFT
 from etcdpilot.workflows.context.machines import machines_in
 
 if TYPE_CHECKING:
+    from etcdpilot.drivers.pod_claims import Claim
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 OpenShell = Callable[..., AbstractAsyncContextManager[RunScript]]  # takes `changes=True` to write
@@ -126,27 +127,28 @@ async def own_login(alone: ClusterSpec, *, changes: bool = False) -> AsyncIterat
 
 async def claim_sites(context: ClusterContext) -> list[CopySite]:
     """List the claims that etcd has run with, also those of former members."""
-    from etcdpilot.drivers.kubernetes import KubernetesDriver
-    from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION, Claim
+    from etcdpilot.drivers.pod_claims import Claim
     from etcdpilot.drivers.pod_namespace import InNamespace
     from etcdpilot.kube.interface import CLAIM
 
-    wanted, sites = context.wanted, []
-    own = InNamespace(wanted)
-    documents = await own.api.list(CLAIM, own.namespace, labels=f"{CLUSTER_LABEL}={wanted.name}")
-    for claim in map(Claim, documents):
-        name = claim.document["metadata"]["labels"].get(MEMBER_LABEL)
-        if not (name and claim.has_run) or claim.is_going or claim.has_no_volume:
-            continue
-        member = wanted.member(name) if name in wanted.names else wanted.members[0]
-        driver = KubernetesDriver(wanted, replace(member, name=name), name, context.hosts)
-        place = replace(driver.member_location(), host="")
-        site = CopySite(place, partial(driver.at_data, claim=claim), access=ON_VOLUME)
-        if claim.state is ClaimState.ASIDE:
-            stamp, capacity = claim.noted(ASIDE_ANNOTATION), amount(claim.capacity or claim.size)
-            site = replace(site, claim=claim.name, stamp=stamp, capacity=int(capacity))
-        sites.append(site)
-    return sites
+    own, labels = InNamespace(context.wanted), f"{CLUSTER_LABEL}={context.wanted.name}"
+    claims = map(Claim, await own.api.list(CLAIM, own.namespace, labels=labels))
+    return [claim_site(context, claim) for claim in claims if claim.may_have_data]
+
+
+def claim_site(context: ClusterContext, claim: Claim) -> CopySite:
+    from etcdpilot.drivers.kubernetes import KubernetesDriver
+    from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION
+
+    wanted, name = context.wanted, claim.member
+    member = wanted.member(name) if name in wanted.names else wanted.members[0]
+    driver = KubernetesDriver(wanted, replace(member, name=name), name, context.hosts)
+    place = replace(driver.member_location(), host="")
+    site = CopySite(place, partial(driver.at_data, claim=claim), access=ON_VOLUME)
+    if claim.state is not ClaimState.ASIDE:
+        return site
+    stamp, capacity = claim.noted(ASIDE_ANNOTATION), amount(claim.capacity or claim.size)
+    return replace(site, claim=claim.name, stamp=stamp, capacity=int(capacity))
 
 
 def installed_sites(installed: Iterable[InstalledMember]) -> list[CopySite]:
