@@ -336,8 +336,11 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> None:
         hashes = await hashes_of_members(step.members, expected, restore, context)
         require_keys(hashes, expected, restore)
     await clear_alarms(restore, context)
-    is_compared = all(hashes.get(name) for name in step.members)
-    health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
+    uncompared = tuple(name for name in step.members if not hashes.get(name))
+    if expected is not None and uncompared != restore.uncompared:  # without keys, it has no hash
+        restore = replace(restore, uncompared=uncompared)
+        note_restore(context.state, restore.moved_on())
+    health = await prove(context.connection, nonce=restore.cluster_id, compare=bool(uncompared))
     require_healthy(health, step.members, restore.verb)
     statuses = (await ask(context.connection, DECIDING_SECONDS)).answers
     written = WrittenCluster(restore.cluster_id, restore.first_revision)

@@ -49,7 +49,8 @@ UNCHECKED_VALUES = "A data directory has no checksum, so a damaged value would g
 @dataclass(frozen=True, slots=True)
 class BackupInput:
     """`name`: what the user has called it. `notes`: sentences about how `path` was made of that. If
-    it `is_temporary`, it is deleted when the command ends."""
+    it `is_temporary`, it is deleted when the command ends. `unchecked`: a sentence about what its
+    SHA-256 does not vouch for, because etcdpilot has made the file from data that has none."""
 
     path: Path
     name: str
@@ -57,6 +58,7 @@ class BackupInput:
     notes: tuple[str, ...] = ()
     is_temporary: bool = False
     keyring: Keyring = field(default_factory=Keyring)
+    unchecked: str = ""
 
 
 class NoSnapshot(NamedRefusal):
@@ -235,14 +237,15 @@ async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
     if not result.is_complete:
         raise damaged_directory(name, damage or "its WAL cannot be applied completely")
     applied = plural(result.replayed, "entry", "entries")
+    unchecked = "" if result.are_values_checked else UNCHECKED_VALUES
     notes = (
         *directory.notes,
         f"{WAL_APPLIED} ({applied}).",
         *([f"Damage was repaired in the copy, without loss: {damage}."] if damage else []),
         *result.notes,
-        *([] if result.are_values_checked else [UNCHECKED_VALUES]),
+        *([unchecked] if unchecked else []),
     )
-    return replace(directory, path=out, notes=notes, is_temporary=True)
+    return replace(directory, path=out, notes=notes, is_temporary=True, unchecked=unchecked)
 
 
 def damage_in(directory: Path, result: Salvage) -> tuple[str, ...]:

@@ -263,7 +263,7 @@ class RestoreRun:
                 of_another=accepts_any_cluster,
             )
             terms = replace(terms, moment=moment)
-            snapshot = restore.SnapshotFile(file.path, file.name, terms, file.is_temporary)
+            snapshot = restore.SnapshotFile.of(file, terms)
             await self.carry_out(snapshot, continues=continues)
 
     async def carry_out(

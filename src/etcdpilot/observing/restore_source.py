@@ -49,6 +49,7 @@ class Terms:
     without_checksum: bool = False  # confirmed: it is a copied member/snap/db
     of_another: bool = False  # confirmed: it may be of another cluster
     moment: PastMoment | None = None  # options of the command select it, and not its name
+    unchecked: str = ""  # what the SHA-256 of the file does not vouch for
 
 
 async def verify_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
@@ -108,6 +109,7 @@ def verify_source_blocking(
         bump=bump,
         auth=stored_auth(tables),
         moment=terms.moment,
+        unchecked=terms.unchecked,
         auth_was_enabled=tables.auth_enabled,
         v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
     )

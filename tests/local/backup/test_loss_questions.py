@@ -38,6 +38,9 @@ def test_the_loss_is_counted_and_renamed_data_is_offered_but_not_chosen(folder):
     counts = folder.run(*comparison["compare"]["argv"][1:], "-o", "json").document
     assert counts["prefixes"] == [{"prefix": "/app/", "lost": 0, "changed": 0, "added": 1}]
 
+    unnamed = folder.run("repair", "--yes", "--accept-data-loss", code=3).err
+    assert f"restore {name}" in unnamed and f"restore {error['loss']['used']}" in unnamed
+
     folder.run(*error["commands"][0]["argv"][1:])
     assert SECRET in folder.run("kv", "get", "/app/key").out
 

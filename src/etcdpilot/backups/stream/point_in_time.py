@@ -45,6 +45,7 @@ class Gathered:
     segments_ahead: int = 0
     bytes_ahead: int = 0
     doubt: str = ""
+    checked_to: int = 0  # the revision up to which a hash from etcd confirms the changes
 
     def add(self, segment: Segment, body: bytes) -> None:
         leases, frames = split_body(body)
@@ -123,7 +124,16 @@ async def rebuilt(
         notes = tuple(dict.fromkeys((*snapshot.notes, *warnings, *notes)))
         count = plural(located.revision - base.revision, "recorded revision")
         made = f"Built from the snapshot {base.name} and {count}."
-        yield BackupInput(target, name, notes=(made, *located.notes, *notes), is_temporary=True)
+        checked_to = max(base.revision, gathered.checked_to)
+        yield BackupInput(
+            target,
+            name,
+            notes=(made, *located.notes, *notes),
+            is_temporary=True,
+            unchecked=unchecked(checked_to, located.revision)
+            if checked_to < located.revision
+            else "",
+        )
 
 
 @asynccontextmanager
@@ -213,6 +223,7 @@ def compare(path: Path, expected: KeysHash, gathered: Gathered) -> tuple[str, ..
             ),
             code="REF-041",
         )
+    gathered.checked_to = expected.revision
     notes = [f"Checked: it gives etcd's hash of keys at revision {expected.revision}."]
     if expected.revision < revision:
         notes.append(unchecked(expected.revision, revision))

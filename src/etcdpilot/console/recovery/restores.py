@@ -20,11 +20,12 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.kept_copies import label_of
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
 from etcdpilot.model.units import briefly, plural
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from datetime import datetime
 
     from etcdpilot.libs.snapshot.values import Manifest
@@ -92,7 +93,7 @@ class RestoreOutcome:
     """Holds how a restore has ended, for a command that prints it after further work."""
 
     verdict: str
-    losses: tuple[str, ...]  # that the user has accepted, or that a rescue could not prevent
+    losses: tuple[str, ...]  # accepted ones, those of a rescue, and what could not be checked
     kept: tuple[tuple[str, str], ...]  # each member, and the place of its old data
     tasks: tuple[Remedy, ...]
 
@@ -101,11 +102,31 @@ def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutc
     """Collect the verdict, the losses, the old data and the user's tasks of a finished restore."""
     losses = tuple(restore.source.accepted_loss) if restore else ()
     kept = tuple(restore.kept) if restore else ()
-    verdict = "restored, with the loss that you accepted" if losses else "restored and verified"
+    unchecked = tuple(unchecked_in(restore)) if restore else ()
+    verdict = "restored and verified"
+    if losses:
+        verdict = "restored, with the loss that you accepted"
+    elif unchecked:
+        verdict = "restored, but not all of its data could be checked"
+    losses += unchecked
     if any(path.endswith(RESCUED) for _, path in kept):
         losses += (RESCUE_GAP,)
     tasks = tuple(tasks_after_restore(wanted, restore))
     return RestoreOutcome(f"{wanted.name} is {verdict}.", losses, kept, tasks)
+
+
+def unchecked_in(restore: Restore) -> Iterator[str]:
+    """Say what a finished restore could not check: of its snapshot, and of the members' keys."""
+    source = restore.source
+    if source.unchecked:
+        yield source.unchecked
+    elif not source.has_checksum:
+        yield f"{label_of(source.name)} has no checksum, so a damaged value would go unnoticed."
+    if restore.uncompared:
+        yield (
+            f"{listed(restore.uncompared)} gave no hash of the restored revision, as after a compaction. "
+            "So the members' keys were compared with each other, but not with the snapshot."
+        )
 
 
 def print_ending(

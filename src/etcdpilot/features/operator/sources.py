@@ -53,7 +53,7 @@ async def source_of(
     if KEPT_CLAIM.fullmatch(request.backup):
         async with cluster.open() as context, opened_copy(context, request.backup) as kept:
             terms = terms_for(cluster.state, None, of_another=request.has("--of-another-cluster"))
-            snapshot = SnapshotFile(kept.path, kept.name, terms, kept.is_temporary)
+            snapshot = SnapshotFile.of(kept, terms)
             yield RequestedSnapshot(snapshot, request, tuple(kept.notes))
         return
     store, name = store_of(cluster.wanted, cluster.state), cluster.wanted.name
@@ -80,5 +80,5 @@ async def source_of(
             warnings.append(f"All writes after revision {located.revision} are lost.")
         terms = terms_for(cluster.state, None if moment else found.manifest, of_another=of_another)
         terms = replace(terms, moment=moment)
-        snapshot = SnapshotFile(found.path, found.name, terms, found.is_temporary)
+        snapshot = SnapshotFile.of(found, terms)
         yield RequestedSnapshot(snapshot, pinned, (*warnings, *found.notes))

@@ -107,6 +107,7 @@ class RestoreSource:
     old_logs: OldLogs | None = None  # of a recovery, until it starts the new cluster
     v2_keys: int = 0  # that its backup has beside it
     moment: PastMoment | None = None  # it was rebuilt for this one, so `name` is that of no backup
+    unchecked: str = ""  # a sentence about the data that no checksum and no other copy confirms
 
     def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
         """Return how the snapshot's users and roles differ from `wanted`, or None if unknown.
@@ -154,6 +155,7 @@ class Restore:
     is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
     last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
     replaced: ReplacedCluster | None = None  # from the switch until the start
+    uncompared: tuple[str, ...] = ()  # members whose keys could not be compared with the snapshot
 
     @property
     def members(self) -> tuple[str, ...]:

@@ -13,7 +13,8 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.code_names import WOULD_LOSE_WRITES
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.model.lost_writes import lacking
 from etcdpilot.model.next_step import Topic
@@ -31,6 +32,7 @@ from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import sites_of
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.loss_survey import LossSurvey, as_row
 from etcdpilot.workflows.context.stored_copies import (
     RECORDED,
@@ -334,6 +336,38 @@ async def loss_by_recovery(
     if collector is None:
         return await survey.report("", (), restore_command_for(lost))
     return await loss_by_decision(survey, collector, decision, restore_command_for(lost))
+
+
+def require_named_source(loss: LossReport, to_backup: Remedy) -> None:
+    """Raise Refused if a backup that nobody has named would be used beside a newer kept copy.
+
+    An option that accepts any loss does not choose between the two. A copy that cannot be read
+    counts as newer, unless it was set aside before the backup was taken.
+    """
+    backup, newer = loss.copy(loss.used), []
+    for kept in map(loss.copy, loss.offers):
+        is_earlier = kept.time and backup.time and kept.time < backup.time
+        if kept.revision or not is_earlier:
+            newer.append(kept.name)
+    if not newer:
+        return
+    refusal = Refused(
+        f"A kept copy may have newer data than {backup.name}. Nothing was changed.",
+        why="Name the data that the cluster shall go on with.",
+        remedy=Remedy(*map(loss.offer_of, newer), "To use the backup instead:", to_backup),
+        code=WOULD_LOSE_WRITES,
+    )
+    raise refusal.with_facts(topic=Topic.DATA_LOSS.value).with_loss(replace(loss, advises=False))
+
+
+def way_to_restore(name: str, stored: Inventory, lost: Collection[str]) -> Remedy:
+    """Return the commands that restore this stored copy. A member's own must be collected first."""
+    if name == RECORDED:
+        return Remedy(Command("restore --at latest").option("--lost", *lost))
+    restore = restore_command_for(lost)
+    if name in stored.in_stores or Path(name).exists():
+        return Remedy(restore(name))
+    return Remedy(Command("backup collect"), restore("latest"))
 
 
 def offering_kept_copies(error: EtcdpilotError, loss: LossReport) -> EtcdpilotError:

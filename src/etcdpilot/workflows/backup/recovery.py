@@ -56,6 +56,7 @@ from etcdpilot.workflows.backup.recovery_refusals import (
     choice_refusal,
     loss_refusal,
     require_data,
+    require_named_backup,
     require_same_choice,
 )
 from etcdpilot.workflows.backup.restore_plans import (
@@ -308,6 +309,7 @@ class QuorumRecovery:
         if topic is not None:
             refusal = loss_refusal(collector, decision, wish, self.options)
             raise refusal.with_loss(collector.loss)
+        require_named_backup(collector, decision, self.options)
         return decision.chosen
 
     def only_has_to_start(

@@ -15,6 +15,7 @@ from etcdpilot.planning.repair.source import SourceDecision, SourceWish
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import unfinished
+from etcdpilot.workflows.backup.losses import require_named_source, way_to_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
@@ -66,6 +67,19 @@ def loss_refusal(
     )
     refusal.recovery, refusal.lost = recovery, decision.loss.writes
     return refusal
+
+
+def require_named_backup(
+    collector: SurvivorCollector, decision: SourceDecision, options: RestoreOptions
+) -> None:
+    """Raise Refused if only --accept-data-loss would prefer a backup to a newer kept copy."""
+    chosen = decision.chosen
+    is_by_option = options.accept_data_loss and options.shown_loss is None
+    if is_by_option and collector.loss and chosen and not chosen.copy.kind.has_log:
+        is_named = collector.base is not None and collector.base.name == chosen.name
+        if not is_named:
+            to_backup = way_to_restore(chosen.name, collector.stored, options.lost)
+            require_named_source(collector.loss, to_backup)
 
 
 def advice_against_loss(

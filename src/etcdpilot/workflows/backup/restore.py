@@ -7,6 +7,7 @@ from pathlib import Path
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
@@ -40,7 +41,12 @@ from etcdpilot.state.restores import (
 )
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.backup import restore_plans
-from etcdpilot.workflows.backup.losses import loss_by_restore, with_newer_backups
+from etcdpilot.workflows.backup.losses import (
+    loss_by_restore,
+    require_named_source,
+    way_to_restore,
+    with_newer_backups,
+)
 from etcdpilot.workflows.backup.restore_checks import RESTORE, require_newest, wrong_cas_refusal
 from etcdpilot.workflows.backup.restore_plans import (
     RestoreOptions,
@@ -69,6 +75,12 @@ class SnapshotFile:
     name: str
     terms: Terms
     fetched: bool
+
+    @classmethod
+    def of(cls, file: BackupInput, terms: Terms) -> "SnapshotFile":
+        """Return an opened backup, kept copy or recorded moment as the file of a restore."""
+        terms = replace(terms, unchecked=file.unchecked)
+        return cls(file.path, file.name, terms, file.is_temporary)
 
 
 @dataclass
@@ -206,14 +218,18 @@ class BestBackupRestore(SnapshotRestore):
 
     files: AsyncExitStack = field(default_factory=AsyncExitStack)
     notes: tuple[str, ...] = ()  # about the chosen copy, and those that were not read
+    is_chosen: bool = False  # a person has preferred it to the kept copies of the question
+    by_name: Remedy = field(default_factory=Remedy)  # the commands that restore it
 
     async def plan(self, context: ClusterContext) -> Plan:
-        """Plan the restore of the best stored copy. Raise Refused if a member has newer data."""
+        """Plan the restore of the best stored copy. Raise Refused if another has newer data."""
         if self.snapshot is None:
             self.snapshot = await self.open_best_copy(context)
         plan = await super().plan(context)
         if self.source is not None and not begun(context.state):
             await self.require_no_better_member(context, self.source)
+            if self.loss is not None and not self.is_chosen:
+                require_named_source(self.loss, self.by_name)
         return replace(plan, warnings=(*plan.warnings, *self.notes))
 
     async def open_best_copy(self, context: ClusterContext) -> SnapshotFile:
@@ -241,8 +257,9 @@ class BestBackupRestore(SnapshotRestore):
             )
         file = await self.files.enter_async_context(opening)
         self.notes += tuple(note.removeprefix("! ") for note in file.notes)
+        self.by_name = way_to_restore(best or file.name, stored, self.options.lost)
         terms = terms_for(root, file.manifest)
-        return SnapshotFile(file.path, best or file.name, terms, file.is_temporary)
+        return SnapshotFile.of(replace(file, name=best or file.name), terms)
 
     async def require_no_better_member(
         self, context: ClusterContext, source: RestoreSource

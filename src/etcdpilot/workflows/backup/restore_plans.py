@@ -95,6 +95,7 @@ async def verify_again(source: RestoreSource, floor: RevisionFloor) -> RestoreSo
     return replace(
         verified,
         accepted_loss=source.accepted_loss,
+        unchecked=source.unchecked,
         auth_was_enabled=source.auth_was_enabled,
         old_logs=source.old_logs,
     )

@@ -501,7 +501,7 @@ def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Rep
         return replace(repair, remedy=remedy, command=command, is_offered=True, options=(option,))
 
     if topic is not Topic.HISTORY:
-        answer = again_with(ACCEPT_LOSS, "Rebuild the cluster without these writes:")
+        answer = again_with(ACCEPT_LOSS, "Rebuild the cluster all the same:")
         yield replace(answer, shown_loss=refusal.lost)
         return
     shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])

@@ -325,12 +325,14 @@ class OwnMembers:
             recovery = QuorumRecovery(options, member, *shows, backup, repair.consent)
             return files.enter_context(recovery_change(cluster, recovery))
         if backup is None:
-            return restore.BestBackupRestore(None, RestoreOptions(lost=lost), files=files).change
+            is_chosen = ACCEPT_LOSS not in run.options
+            options = RestoreOptions(lost=lost)
+            return restore.BestBackupRestore(None, options, files=files, is_chosen=is_chosen).change
         from etcdpilot.workflows.context.kept_copies import is_kept
 
         has_any_id = is_kept(backup.name, cluster.state)
         terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
-        file = restore.SnapshotFile(backup.path, backup.name, terms, backup.is_temporary)
+        file = restore.SnapshotFile.of(backup, terms)
         return restore.restoring(cluster.state, file, RestoreOptions(lost=lost))
 
 
