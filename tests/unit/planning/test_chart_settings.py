@@ -85,6 +85,31 @@ async def test_a_policy_is_named_if_it_keeps_pods_away(api, tmp_path, changes, i
     assert ("networkpolicy/etcd" in await warnings_for(api, tmp_path)) == is_named
 
 
+@pytest.mark.parametrize(
+    ("ingress", "has_own_policy", "is_refused"),
+    [
+        (ONLY_CLIENTS, False, True),
+        (None, False, True),
+        (ONLY_CLIENTS, True, False),
+        ([{}], False, False),
+    ],
+)
+async def test_the_data_moves_to_no_pod_that_a_policy_leaves_open(
+    api, tmp_path, ingress, has_own_policy, is_refused
+):
+    def policy(name, labels):
+        spec = {"policyTypes": ["Ingress"], "podSelector": {"matchLabels": labels}}
+        return charts.document("NetworkPolicy", name, spec=spec | {"ingress": ingress})
+
+    api.others.append(policy("etcd", {"app": "a"}))
+    if has_own_policy:
+        api.others.append(policy("prod", {"etcdpilot.invalid/cluster": "prod"}))
+
+    plan = planned(tmp_path, await look_at_chart(api, halfway(tmp_path).wanted, "etcd"))
+
+    assert any("networkpolicy/etcd" in each.what for each in plan.refusals) == is_refused
+
+
 async def test_only_jobs_that_use_the_old_pods_are_named(api, tmp_path):
     for name, host in (("snapshotter", "etcd-headless"), ("report", "database")):
         api.others.append(charts.document("CronJob", name, spec={"jobTemplate": {"host": host}}))

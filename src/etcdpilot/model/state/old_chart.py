@@ -30,6 +30,7 @@ class OldChart:
     dropped: tuple[str, ...] = ()  # settings of its pods that the new ones lack
     policies: tuple[str, ...] = ()
     jobs: tuple[str, ...] = ()
+    lost_shields: tuple[str, ...] = ()  # policies that keep clients away, if ours would have none
 
     def pod(self, ordinal: int) -> str:
         return f"{self.name}-{ordinal}"

@@ -111,6 +111,7 @@ async def look_at_chart(api: KubeApi, wanted: ClusterSpec, name: str) -> OldChar
         tuple(dropped_settings(spec, pod.container["name"], pods_of(wanted))),
         await names_of(api, kinds.NETWORK_POLICY, namespace, lambda each: limits(each, labels)),
         await names_of(api, CRON_JOB, namespace, lambda job: (governing or name) in str(job)),
+        await lost_shields(api, namespace, labels, ours),
     )
 
 
@@ -173,6 +174,30 @@ async def names_of(
     except KubeForbidden:
         return (f"any {kind.plural} (you may not list them)",)
     return tuple(f"{kind.name.lower()}/{name_of(x)}" for x in objects if has_spec(x["spec"]))
+
+
+async def lost_shields(
+    api: KubeApi, namespace: str, old_labels: KubeObject, new_labels: KubeObject
+) -> tuple[str, ...]:
+    """Name the policies that keep clients from the old pods, unless one governs the new pods."""
+    try:
+        policies = await api.list(kinds.NETWORK_POLICY, namespace)
+    except KubeForbidden:
+        return ()  # `names_of` reports that
+    if any(governs_ingress(each["spec"], new_labels) for each in policies):
+        return ()
+    shields = (each for each in policies if keeps_clients_away(each["spec"], old_labels))
+    return tuple(f"networkpolicy/{name_of(each)}" for each in shields)
+
+
+def governs_ingress(policy: KubeObject, labels: KubeObject) -> bool:
+    return "Ingress" in policy["policyTypes"] and selects(part(policy, "podSelector"), labels)
+
+
+def keeps_clients_away(policy: KubeObject, labels: KubeObject) -> bool:
+    rules = items(policy, "ingress")
+    is_open = bool(rules) and not any(rule.get("from") for rule in rules)
+    return governs_ingress(policy, labels) and not is_open
 
 
 def limits(policy: KubeObject, labels: KubeObject) -> bool:

@@ -108,6 +108,14 @@ def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
             Remedy(UPGRADE_HOOK, keeping_names(inputs, chart)),
             "I24",
         )
+    if chart.lost_shields:
+        yield Refusal(
+            f"The new pods would lack the protection of {listed(chart.lost_shields)}.",
+            "No NetworkPolicy selects them, so every pod could reach the data.",
+            f"Create one for the pods with the label {CLUSTER_LABEL}={wanted.name}. Let it admit these "
+            "pods, the old ones, and your clients.",
+            "REF-037",
+        )
     if chart.selecting_ours:
         yield Refusal(
             f"{listed(chart.selecting_ours)} would select the new pods by their labels.",
@@ -160,7 +168,7 @@ def warnings(inputs: PlanningInput, chart: OldChart) -> Iterator[Advice]:
     if chart.policies:
         yield (
             f"The old pods are limited by {listed(chart.policies)}. First let them and the new pods, which have the label "
-            f"{CLUSTER_LABEL}={inputs.wanted.name}, reach each other. Without a policy, all pods can reach the new ones."
+            f"{CLUSTER_LABEL}={inputs.wanted.name}, reach each other."
         )
     if chart.jobs:
         yield (
