@@ -3,6 +3,7 @@
 import json
 import re
 
+import pyrage
 import pytest
 
 from etcdpilot.state.directory import StateFolder
@@ -23,7 +24,7 @@ from lab.generators.simulate.second_machine import (
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.user import Failure
 from lab.generators.simulate.variants import HOSTS
-from tests.simulation.story_steps import must
+from tests.simulation.story_steps import must, wait
 
 RECORD = "/var/lib/etcdpilot/prod.generation"
 
@@ -267,6 +268,79 @@ def test_a_consumer_gets_no_invented_password(begin):
     assert facts_of(user.world) == facts
     must(user, "apply --new-password patroni")
     assert why_unhealthy(user) == ""
+
+
+def backups_of(user):
+    return set((user.site.home / "backups/prod").glob("*Z-*.db*"))
+
+
+def set_backup(user, **settings):
+    with user.site.editing() as document:
+        document["backup"] |= {key.replace("_", "-"): each for key, each in settings.items()}
+
+
+def refuse_logins(user, hosts):
+    for host in hosts:
+        user.world.machines[host].refuses_logins = True
+
+
+def test_nothing_is_pruned_unless_half_of_the_hosts_say_that_this_machine_is_current(begin):
+    user = begin()
+    set_backup(user, keep={"last": 1})
+    must(user, "apply")
+    must(user, "backup save --scheduled")
+    refuse_logins(user, HOSTS[:2])
+    before = backups_of(user)
+    for command, code in (
+        ("backup save --scheduled", 0),
+        ("upkeep run --only backup", 0),
+        ("backup prune --yes", 5),
+        ("backup prune --keep-last 1 --yes", 5),
+    ):
+        wait(user, 1)
+        text = must(user, command, code)
+        assert "read for etcd-0 and etcd-1" in text and "check hosts" in text, text
+        assert before < backups_of(user)
+    user.world.machines[HOSTS[1]].refuses_logins = False
+    must(user, "backup prune --yes")
+    assert len(backups_of(user)) == len(before)
+    refuse_logins(user, HOSTS[:3])
+    (advice,) = re.findall(r"backup prune --keep-last 7 --lineage \w+", text)
+    must(user, advice.replace("last 7", "last 1") + " --yes")
+    assert len(backups_of(user)) == 1
+
+
+def readers_of(file, keys):
+    def can_read(key):
+        try:
+            return bool(pyrage.decrypt(file.read_bytes(), [key]))
+        except pyrage.DecryptError:
+            return False
+
+    return [name for name, key in keys.items() if can_read(key)]
+
+
+@pytest.mark.parametrize("applied, readers", [("team", ["team"]), ("new", [])])
+def test_an_outdated_machine_encrypts_for_no_key_that_was_removed(begin, applied, readers):
+    user = begin(members=1)
+    keys = {name: pyrage.x25519.Identity.generate() for name in ("team", "former", "new")}
+    public = {name: str(key.to_public()) for name, key in keys.items()}
+    set_backup(user, encrypt_to=[public["team"], public["former"]], local_key=bool(readers))
+    must(user, "apply")
+    second = clone_of(user)
+    set_backup(user, encrypt_to=[public[applied]])
+    must(user, "apply")
+    export = user.site.home / "new.state"
+    must(user, f"state export {export}")
+    first = go_to(user, second)
+    before = backups_of(user)
+    for command in ("backup save", f"backup save {user.site.home}/own.db"):
+        assert "the applied `backup.encrypt-to`" in must(user, command)
+    (saved,) = backups_of(user) - before
+    assert readers_of(saved, keys) == readers_of(user.site.home / "own.db", keys) == readers
+    user.site.file.write_text(first.text)
+    must(user, f"state import {export}")
+    must(user, f"backup show prod/{saved.name.partition('.')[0]} --sizes --without-signature")
 
 
 def test_the_invariant_notices_a_machine_that_takes_a_change_back(begin, monkeypatch):

@@ -31,12 +31,30 @@ def hidden_error(item):
     return item.clock_error if abs(item.clock_error) <= BELIEVABLE else 0
 
 
-def due_backups(oldest_first, policy):
+def due_backups(oldest_first, policy, now, clock_error):
+    """`clock_error`: that of the machine which prunes."""
     counted = [each for each in oldest_first if policy.of_all or each.is_scheduled]
     truly = newest_of_days(counted, policy.daily, lambda each: each.time)
     seemingly = newest_of_days(counted, policy.daily, lambda each: each.time + hidden_error(each))
     manual = [each for each in oldest_first if each not in counted]
-    return manual + counted[::-1][: policy.last] + [each for each in truly if each in seemingly]
+    daily = [each for each in truly if each in seemingly]
+    return (
+        manual
+        + counted[::-1][: policy.last]
+        + daily
+        + due_by_period(counted, policy, now, clock_error)
+    )
+
+
+def due_by_period(counted, policy, now, clock_error):
+    """The oldest backup while there are too few days, and all of the last hour."""
+    if not policy.daily:
+        return []
+    true_days = {each.time // DAY for each in counted}
+    seeming_days = {(each.time + each.clock_error) // DAY for each in counted}
+    oldest = counted[:1] if max(len(true_days), len(seeming_days)) < policy.daily else []
+    ages = ((x, now - x.time, now + clock_error - x.time - x.clock_error) for x in counted)
+    return oldest + [each for each, truly, seemingly in ages if max(truly, seemingly) < HOUR]
 
 
 def newest_of_days(oldest_first, days, time_of):

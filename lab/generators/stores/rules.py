@@ -81,7 +81,7 @@ class Guard:
         left = self.sound_in(store)
         items = [x for x in self.stores.items.values() if x in left or x in self.sound[store]]
         backups = [each for each in items if each.is_backup and self.site.trusts(each)]
-        for backup in due_backups(backups, self.policy):
+        for backup in due_backups(backups, self.policy, now, self.site.clock_error):
             stays = any(each.name in self.stores.twins(backup) for each in left)
             self.require("a backup that is due stays", stays, f"{store}/{backup.name}")
         for segment in due_segments([each for each in items if not each.is_backup], now):

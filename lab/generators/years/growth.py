@@ -4,6 +4,7 @@ import json
 import os
 import re
 from collections import Counter
+from datetime import datetime, timedelta
 from functools import lru_cache, reduce
 from itertools import pairwise
 from operator import getitem
@@ -90,16 +91,26 @@ def require_no_trend(samples, per, except_for=()):
 
 
 def require_retention(team):
-    """Count the backups. Those that a person's command has saved stay until a person prunes."""
+    """Count the backups. Those that a person's command has saved stay until a person prunes.
+
+    So do those of the hour before the last pruning. The oldest takes a place that is not filled.
+    """
     keep = team.site.read()["backup"].get("keep")
     if not keep:
         raise Objection(GROWTH, "backups are kept for ever")
     for store in team.stores:
         names = [each.name.partition(".")[0] for each in store.glob("prod/2*")]
-        scheduled = [each for each in names if each not in team.saved_by_hand]
+        scheduled = before_last_hour([each for each in names if each not in team.saved_by_hand])
         most = sum(keep.values()) + SPARED_BACKUPS
         if len(set(scheduled)) > most or len(scheduled) > most * FILES_PER_BACKUP:
             raise Objection(GROWTH, "a store has more than `keep` allows", len(set(scheduled)))
+
+
+def before_last_hour(names):
+    """Return the newest of these backups, and those that are over an hour older."""
+    times = {each: datetime.fromisoformat(each.partition("-")[0]) for each in names}
+    newest = max(times.values(), default=None)
+    return [x for x in names if times[x] == newest or newest - times[x] > timedelta(hours=1)]
 
 
 def require_limits(team, yearly):

@@ -21,6 +21,7 @@ from etcdpilot.libs.snapshot.values import Expected, Manifest
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.units import time_text
 
@@ -112,6 +113,7 @@ async def collect_one(
     store: SnapshotStore,
     *,
     is_present: bool = True,
+    outdated: Outdatedness | None = None,
 ) -> Saved | NotKept:
     """Fetch a snapshot, check it, and store it. StoreFailed if the store does not accept it.
 
@@ -120,7 +122,8 @@ async def collect_one(
     """
     not_kept = partial(NotKept, found.member, found.name)
     await store.require_usable()
-    with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
+    sealing = store.keyring.without_removed_keys(outdated).sealing()
+    with drafts_in(store.drafts(), sealing) as drafts:
         draft = drafts.plain
         received = Receiver(draft.descriptor)
         try:
@@ -151,7 +154,9 @@ async def collect_one(
             scheduled=True,
         )
         await asyncio.to_thread(drafts.encrypt)
-        manifest = with_origin(manifest, store.keyring) if cluster_id else manifest
+        if cluster_id:
+            later_ids = outdated.cluster_ids if outdated else None
+            manifest = with_origin(manifest, store.keyring, later_ids)
         manifest, _ = drafts.finished(manifest)
         fresh = await keep_backup(store, manifest, drafts.stored.path)
     where = f"{store.url}/{manifest.snapshot_name}"

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -20,6 +20,7 @@ from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY
 from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.model.state.generations import Outdatedness, Settings
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import BACKUP_KEY, BACKUP_SIGNING, SigningKey, damaged
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 # From the command line. They hold for every backup that the command reads, wherever it finds one.
 KEY_FILES: ContextVar[tuple[str, ...]] = ContextVar("key_files", default=())
 WITHOUT_SIGNATURE: ContextVar[bool] = ContextVar("without_signature", default=False)
+ENCRYPT_TO, LOCAL_KEY = "backup.encrypt-to", "backup.local-key"
 _read_once = cache(read_text)  # a pipe is empty afterwards
 
 
@@ -54,6 +56,24 @@ class Keyring:
     def of(cls, wanted: ClusterSpec, state: StateFolder) -> Keyring:
         backup = wanted.backup
         return cls(backup.keys, state, backup.recovery_key) if backup else cls(state=state)
+
+    def without_removed_keys(self, outdated: Outdatedness | None) -> Keyring:
+        """Return the keys for new backups. An outdated machine drops those that the applied cluster
+        file lacks, and uses the key of its state if none is left.
+
+        It adds no key of that file, because the hosts tell it, and they may not name a reader.
+        """
+        applied = applied_recipients(outdated.applied) if outdated else ()
+        if outdated is None or not applied or self.state is None:
+            return self
+        staying = tuple(each for each in self.settings.encrypt_to if each in applied)
+        if not staying:
+            self._complete(self.state, has_local_key=True)
+            staying = (self._local_recipient(),)
+        is_off = outdated.applied.get(LOCAL_KEY, "").lower() in ("false", "no", "off")
+        local_key = self.settings.local_key and not is_off
+        settings = replace(self.settings, encrypt_to=staying, local_key=local_key)
+        return replace(self, settings=settings)
 
     def signing_key(self) -> SigningKey | None:
         return self.state.read(BACKUP_SIGNING) if self.state else None
@@ -100,6 +120,20 @@ class Keyring:
                 held.write(BACKUP_KEY, new_identity().encode())
             if not held.read(BACKUP_SIGNING):
                 held.write(BACKUP_SIGNING, SigningKey(*new_signing_key(), now))
+
+
+def applied_recipients(settings: Settings) -> set[str]:
+    """Return the public keys of `backup.encrypt-to`, which is a list or a text with several."""
+    from etcdpilot.libs.envelope.keys import plain_recipient, split_public_keys
+
+    start = f"{ENCRYPT_TO}["
+    texts = [key[len(start) : -1] for key in settings if key.startswith(start)]
+    recipients = set()
+    for text in (*texts, settings.get(ENCRYPT_TO, "")):
+        for key in split_public_keys(text):
+            with suppress(ValueError):
+                recipients.add(plain_recipient(key))
+    return recipients
 
 
 def read_identities(files: tuple[str, ...]) -> list[AgeIdentity]:

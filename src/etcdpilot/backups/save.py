@@ -68,17 +68,18 @@ async def save_to_store(
     *,
     scheduled: bool = False,
     v2: V2Exporter = no_v2_export,
-    outdated_check: asyncio.Task[Outdatedness | None] | None = None,
+    outdated: Outdatedness | None = None,
+    for_recorder: bool = False,
 ) -> Saved:
     """Take a snapshot from a member, verify it, and store it as the store's keyring says."""
     await store.require_usable()
-    with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
+    sealing = store.keyring.without_removed_keys(outdated).sealing()
+    with drafts_in(store.drafts(), sealing) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
         last_write, last_deletion = last_changes_in(drafts.plain.path)
         export = await v2(manifest)
-        outdated = await outdated_check if outdated_check else None
         manifest = with_origin(manifest, store.keyring, outdated.cluster_ids if outdated else None)
-        manifest = replace(manifest, scheduled=scheduled, v2=export.copy)
+        manifest = replace(manifest, scheduled=scheduled, for_recorder=for_recorder, v2=export.copy)
         manifest, v2_file = drafts.finished(manifest, export.content)
         fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)
     where = f"{store.url}/{manifest.snapshot_name}"

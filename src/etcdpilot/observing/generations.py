@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import suppress
+from dataclasses import field
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.prompts import timeout_after_questions
@@ -24,9 +24,13 @@ ANSWER_SECONDS = 15.0  # after the login
 
 @dataclass(frozen=True, slots=True)
 class HostGenerations:
-    """By member, for the hosts that have answered. None: it has none, or a damaged one."""
+    """By member, for the hosts that have answered. None: it has none, or a damaged one.
+
+    `failures` says for each of the others why it has not.
+    """
 
     found: dict[str, Generation | None]
+    failures: dict[str, str] = field(default_factory=dict)
 
     def newest_of(self, cluster_ids: set[str]) -> Generation | None:
         """A host may have the record of an earlier cluster with the same name."""
@@ -39,15 +43,20 @@ async def read_generations(
 ) -> HostGenerations:
     """`seconds`: for each host, with its login."""
     found: dict[str, Generation | None] = {}
+    failures: dict[str, str] = {}
 
     async def read(name: str) -> None:
-        with suppress(HostFailed, TimeoutError):
+        try:
             async with timeout_after_questions(seconds):
                 found[name] = await generation_on(name, wanted, hosts)
+        except HostFailed as error:
+            failures[name] = error.summary
+        except TimeoutError:
+            failures[name] = f"{wanted.machine(name).host} did not answer in time."
 
     if wanted.abilities.records_generation:
         await asyncio.gather(*(read(each.name) for each in (*wanted.members, *wanted.former)))
-    return HostGenerations(found)
+    return HostGenerations(found, failures)
 
 
 async def generation_on(name: str, wanted: ClusterSpec, hosts: ClusterHosts) -> Generation | None:

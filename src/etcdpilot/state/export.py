@@ -12,6 +12,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -27,6 +28,7 @@ from etcdpilot.state.paused import note_paused, paused_programs
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, file_record
 from etcdpilot.state.records import (
+    BACKUP_KEY,
     CONTROLLER,
     EXPORTED,
     FORMER,
@@ -43,6 +45,7 @@ MAGIC = b"etcdpilot state 1\n"
 SALT, NONCE = 16, 12
 ROUNDS, BLOCKS = 1 << 17, 8
 SIGNATURE = "signature"  # beside the records, in a copy that is stored with backups
+AGE_KEY = re.compile(rb"AGE-SECRET-KEY-1[0-9A-Z]{58}")
 WRONG = "The passphrase is wrong, or the file was changed."
 
 
@@ -181,6 +184,7 @@ def import_state(
         paused = paused_programs(state)
     arguments = arguments or ("state", "import", str(Path(where).absolute()))
     state.note(IMPORTING, OpenOperation(OperationKind.IMPORT, arguments))
+    found = with_own_backup_keys(found, state)
     aside = set_aside(state, found)
     for name in sorted(
         found, key=lambda name: (name == IDENTITY.name, name.endswith(".crt"), name)
@@ -190,6 +194,17 @@ def import_state(
         note_paused(state, program)
     state.note(IMPORTING, then)
     return aside
+
+
+def with_own_backup_keys(found: dict[str, bytes], state: StateFolder) -> dict[str, bytes]:
+    """Add this state's keys for backups after those of the copy, which new backups use. An outdated
+    machine may have saved a backup that no other key decrypts."""
+    theirs = found.get(BACKUP_KEY.name, b"").splitlines()
+    own = (state.read(BACKUP_KEY) or b"").splitlines()
+    missing = [line for line in own if AGE_KEY.fullmatch(line) and line not in theirs]
+    if not missing:
+        return found
+    return found | {BACKUP_KEY.name: b"\n".join((*theirs, *missing)) + b"\n"}
 
 
 def version_digest(records: dict[str, bytes]) -> str:

@@ -62,7 +62,30 @@ def test_weeks_are_counted_by_iso_at_the_turn_of_the_year() -> None:
     stay = kept(
         [sunday, monday, thursday], RetentionPolicy(weekly=5), datetime(2027, 2, 1, tzinfo=UTC)
     )
-    assert [entry.manifest for entry in stay] == [monday, sunday]
+    assert [entry.reasons for entry in stay] == [("weekly",), ("weekly",), ("oldest",)]
+    assert [entry.manifest for entry in stay] == [monday, sunday, thursday]
+
+
+def test_the_oldest_backup_stays_until_every_rule_is_filled() -> None:
+    backups = [backup(2), backup(26), backup(27), backup(28)]
+    assert ages(expendable(backups, RetentionPolicy(daily=3), NOW)) == [27]
+    assert ages(expendable(backups, RetentionPolicy(daily=2, monthly=2), NOW)) == [27]
+    assert ages(expendable(backups, RetentionPolicy(daily=2), NOW)) == [28, 27]
+
+
+def test_a_rule_by_period_keeps_the_last_hour_but_a_count_does_not() -> None:
+    backups = [backup(0), backup(0.5), backup(1), backup(1.25)]
+    assert ages(expendable(backups, RetentionPolicy(daily=1), NOW)) == [1.25]
+    assert ages(expendable(backups, RetentionPolicy(last=1), NOW)) == [1.25, 1, 0.5]
+
+
+def test_only_the_recorders_snapshots_after_its_last_base_await_a_segment() -> None:
+    before, base, given_up, paused = (
+        replace(backup(hours), for_recorder=True) for hours in (50, 30, 20, 10)
+    )
+    backups = [before, base, given_up, paused, backup(0)]
+    assert retention.awaiting_segment(backups, {base.name}, NOW) == {paused.name}
+    assert retention.awaiting_segment(backups, {paused.name}, NOW) == set()
 
 
 def test_a_backup_dated_in_the_future_is_kept_in_addition() -> None:
@@ -91,7 +114,7 @@ def test_the_last_backup_that_was_verified_by_a_restore_is_always_kept() -> None
 
 def test_a_schedule_deletes_no_backup_that_was_taken_by_hand() -> None:
     by_hand = replace(backup(3), scheduled=False)
-    backups = [backup(1), by_hand, backup(5)]
+    backups = [backup(2), by_hand, backup(5)]
     assert ages(expendable(backups, RetentionPolicy(daily=1), NOW)) == [5]
     assert ages(expendable(backups, RetentionPolicy(daily=1), NOW, every=True)) == [5, 3]
     newer = replace(backup(0), scheduled=False)

@@ -16,6 +16,7 @@ from etcdpilot.backups.signatures import Authenticity, authenticity, signature_o
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.snapshot.values import Signature
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.state.generations import Outdatedness
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -31,12 +32,20 @@ LARGEST_BODY = 2 << 30  # a revision is never split, and can delete every key
 
 class SegmentKeys:
     def __init__(self, keyring: Keyring) -> None:
-        self._keyring = keyring
+        self._keyring = self._written = keyring
         self._public: Keyring | None = None
 
     def read_again(self) -> None:
         """The state directory may have been lost or replaced. Makes the keys that are missing."""
         self.sealing, self._public = self._keyring.sealing(), None
+
+    def drop_removed_keys(self, outdated: Outdatedness | None) -> Keyring:
+        """Seal the next segments as a machine may that is `outdated`, or current."""
+        keyring = self._written.without_removed_keys(outdated)
+        if keyring.settings != self._keyring.settings:
+            self.sealing, self._keyring = keyring.sealing(), keyring
+            self._identities = keyring.identities()
+        return keyring
 
     @cached_property
     def sealing(self) -> Sealing:

@@ -453,7 +453,7 @@ def pruned_text(pruned: Pruned, *, done: bool) -> str:
     ]
     lines += gone_lines(pruned, "deleted" if done else "delete")
     if not pruned.has_gone and not (pruned.copy and pruned.copy.has_gone):
-        lines.append("No old backups to delete.")
+        lines += [] if pruned.has_failed else ["No old backups to delete."]
     elif not done:
         lines.append("Nothing was deleted. To delete them, use --yes without --dry-run.")
     return "\n".join(lines)

@@ -142,6 +142,7 @@ class Manifest:
     lineage: str = ""  # the same before and after restores; earlier releases name none
     restored_from: tuple[TimelineEnd, ...] = ()  # the earlier timelines, the oldest first
     state: StateLabel | None = None
+    for_recorder: bool = False  # segments are going to name it as their base
 
     @property
     def stored_size(self) -> int:
@@ -210,6 +211,7 @@ class Manifest:
             "sha256": self.sha256,
             "proved_at": self.proved_at and self.proved_at.astimezone(UTC).isoformat(),
             "scheduled": self.scheduled,
+            **({"for_recorder": True} if self.for_recorder else {}),
             **({"lineage": self.lineage} if self.lineage else {}),
             **({"restored_from": ends} if ends else {}),
             **({"state": asdict(self.state)} if self.state else {}),
@@ -266,6 +268,7 @@ class Manifest:
             proved_at=proved and moment(proved),
             # earlier releases do not say it; their `keep` applied to every backup
             scheduled=bool(fields.pop("scheduled", True)),
+            for_recorder=bool(fields.pop("for_recorder", False)),
             v2=V2Copy.from_json(fields.pop("v2")) if "v2" in fields else None,
             lineage=_text(fields.pop("lineage", "")),
             restored_from=tuple(map(_timeline_end, fields.pop("restored_from", ()))),

@@ -146,7 +146,6 @@ OF_STATIC_PODS = replace(
     OF_SYSTEMD,
     stays_stopped=True,
     follows_manager=True,
-    records_generation=False,  # each machine takes its state from the nodes
     start_seconds=300.0,
     retry_seconds=150.0,  # while an API server hangs, the kubelet needs two minutes to start a pod
 )

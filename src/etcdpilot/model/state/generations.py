@@ -97,3 +97,4 @@ class Outdatedness:
     misleads: bool
     cluster_ids: tuple[str, ...] = ()  # as the hosts know them, if the state is outdated
     may_have_moved: bool = True  # members may be at other addresses than this machine knows
+    applied: Settings = field(default_factory=dict)  # of the cluster file that was applied last

@@ -1,15 +1,16 @@
 """Decides which backups to keep."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from itertools import dropwhile, pairwise
+from datetime import UTC, datetime, timedelta
+from itertools import dropwhile, pairwise, takewhile
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import CLOCK_JUMP
 
 Period = Callable[[datetime], object]
-UNCOUNTED = "not from a schedule"
+UNCOUNTED, OLDEST, RECENT = "not from a schedule", "oldest", "last hour"
+HOUR = timedelta(hours=1)
 CHEAP_BYTES, READ_PER_FREED = 1 << 30, 4
 
 
@@ -32,7 +33,11 @@ def kept(
     """Return the backups to keep, the newest first. They are given by timeline and revision.
 
     For each period (hour, day, ISO week, month, in UTC) the newest backup is kept. Periods without
-    a backup do not count, so that old backups stay after a pause. The last backup that was tested
+    a backup do not count, so that old backups stay after a pause. A rule that has fewer periods
+    than it asks for also keeps the oldest backup. Any rule by period keeps all of the last hour,
+    so that a backup after a mistake does not delete the one from just before it.
+
+    The last backup that was tested
     by a restore is always kept. The newest one that was collected from each member is kept too,
     because `backup collect` fetches what is newer. The rules apply only to backups that a schedule
     has taken, unless `every`. A backup whose date cannot be right stays, and displaces no other.
@@ -50,10 +55,19 @@ def kept(
     for manifest in counted[: policy.last]:
         reasons[manifest.name].append("last")
     has_jumped = len(counted) > 1 and counted[0].taken_at - counted[1].taken_at > CLOCK_JUMP
-    for word, count, period in _rules(policy):
-        places = count + 1 if count and has_jumped and not trusts_clock else count
-        for manifest in _newest_of_each(counted, period)[:places]:
+    rules = [(word, count, period) for word, count, period in _rules(policy) if count]
+    is_unfilled = False
+    for word, count, period in rules:
+        places = count + 1 if has_jumped and not trusts_clock else count
+        newest = _newest_of_each(counted, period)[:places]
+        is_unfilled |= len(newest) < places
+        for manifest in newest:
             reasons[manifest.name].append(word)
+    if is_unfilled and counted and not reasons[counted[-1].name]:
+        reasons[counted[-1].name].append(OLDEST)
+    for manifest in counted:
+        if rules and now - manifest.taken_at <= HOUR and not reasons[manifest.name]:
+            reasons[manifest.name].append(RECENT)
     if proved := [(each.proved_at, each.name) for each in past if each.proved_at]:
         _, last_proved = max(proved)
         reasons[last_proved].append("last tested restore")
@@ -63,6 +77,18 @@ def kept(
     return tuple(
         Kept(manifest, tuple(why)) for manifest in newest_first if (why := reasons[manifest.name])
     )
+
+
+def awaiting_segment(
+    oldest_first: Sequence[Manifest], bases: Collection[str], now: datetime
+) -> set[str]:
+    """Name the snapshots that a recorder has taken after the last of the `bases` that segments
+    name. It may be paused for any time, so the newest stays. Of one that is crash-looping, the
+    others go after an hour."""
+    later = takewhile(lambda each: each.name not in bases, reversed(oldest_first))
+    present = oldest_first[-1].cluster_id if oldest_first else None
+    taken = [each for each in later if each.for_recorder and each.cluster_id == present]
+    return {each.name for each in taken if each is taken[0] or now - each.taken_at <= HOUR}
 
 
 def _misdated(oldest_first: Sequence[Manifest], now: datetime) -> dict[str, str]:
@@ -82,16 +108,22 @@ def displacing(
     oldest_first: Sequence[Manifest], staying: Iterable[Kept], going: Iterable[Manifest]
 ) -> list[Manifest]:
     """Return the backups that must be intact before others go: the next one after each, and all
-    later ones that fill a place of `keep`."""
+    later ones that fill a place of `keep`. So must the oldest, before its successor goes."""
     reasons = {each.manifest.name: each.reasons for each in staying}
     names = {each.name for each in going}
     pairs = pairwise(dropwhile(lambda each: each.name not in names, oldest_first))
-    return [
+    later = [
         newer
         for older, newer in pairs
         if newer.name in reasons
-        if older.name not in reasons or reasons[newer.name] != (UNCOUNTED,)
+        if older.name not in reasons or reasons[newer.name] not in ((UNCOUNTED,), (RECENT,))
     ]
+    oldest = [
+        older
+        for older, newer in pairwise(oldest_first)
+        if reasons.get(older.name) == (OLDEST,) and newer.name in names
+    ]
+    return oldest + later
 
 
 def is_worth_reading(unread: Iterable[Manifest], going: Iterable[Manifest]) -> bool:

@@ -23,6 +23,7 @@ from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.libs.yaml_words import Setting
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -32,7 +33,13 @@ from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
-from etcdpilot.workflows.backup.backups import completed, note_verified, with_signer, with_warnings
+from etcdpilot.workflows.backup.backups import (
+    completed,
+    note_verified,
+    outdated_settings,
+    with_signer,
+    with_warnings,
+)
 from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.applied_file import apply_retention
@@ -114,6 +121,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
     foreign = {(each.taken_at, each.sha256) for each in stored.foreign}
     identity, former = context.state.identity(), context.state.read(FORMER)
     present = int(identity.cluster_id, 16) if identity is not None and identity.formed else None
+    outdated = await outdated_settings(context)
     for member in context.wanted.members:
         try:
             host = await context.hosts.host(member.name)
@@ -137,9 +145,11 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
                 present if before is None else before,
                 store,
                 is_present=before is None,
+                outdated=outdated.value if isinstance(outdated, Known) else None,
             )
             if isinstance(result, Saved):
-                result = with_signer(await completed(result, context, store), context.wanted)
+                result = await completed(result, context, store, outdated)
+                result = with_signer(result, context.wanted)
                 result = await with_warnings(result, context)
                 note_verified(context.state.root, result.manifest, result.where)
             yield result

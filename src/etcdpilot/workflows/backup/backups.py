@@ -39,6 +39,7 @@ from etcdpilot.model.errors import (
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.backups import BackupMark, LastBackup
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness
@@ -78,7 +79,7 @@ async def completed(
     saved: Saved,
     context: ClusterContext,
     store: SnapshotStore,
-    outdated: Outdatedness | None = None,
+    outdated: Known[Outdatedness] | Absent | Unknown,
 ) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
     wanted, root = context.wanted, context.state.root
@@ -88,12 +89,9 @@ async def completed(
     if await follows_foreign(store, saved.manifest):
         warning = f"Another cluster named {wanted.name} has backups in {store.url}. This one neither uses nor deletes them."
         saved = replace(saved, warnings=(*saved.warnings, warning))
-    if outdated:  # its state may lack the present CA keys, so it is not copied
-        warning = (
-            f"{outdated.what} This backup may be in a former store, or encrypted for former keys."
-        )
-        saved = replace(saved, warnings=(*saved.warnings, warning))
-    elif note := await keep_state_copy(wanted, root, store, saved.manifest):
+    saved = with_doubts(saved, wanted, outdated)
+    is_copied = not isinstance(outdated, Known)  # an outdated state may lack the present CA keys
+    if is_copied and (note := await keep_state_copy(wanted, root, store, saved.manifest)):
         saved = replace(saved, notes=(*saved.notes, note), lacks=(*saved.lacks, note))
     if context.state.places.is_shared and store.url == context.state.backups.absolute().as_uri():
         warning = "Only this machine or pod has this backup. To share backups, set backup.store in the cluster file."
@@ -113,8 +111,34 @@ async def follows_foreign(store: SnapshotStore, new: Manifest) -> bool:
     return False
 
 
-async def outdated_settings(context: ClusterContext) -> Outdatedness | None:
-    return await find_outdatedness(context, HINT_SECONDS) if context.wanted.has_hosts else None
+async def outdated_settings(context: ClusterContext) -> Known[Outdatedness] | Absent | Unknown:
+    """Find out whether this machine is outdated, unless its backups stay in its state directory."""
+    backup = context.wanted.backup
+    if backup is None or backup.is_initial:
+        return Absent()
+    return await find_outdatedness(context, HINT_SECONDS)
+
+
+def with_doubts(
+    saved: Saved, wanted: ClusterSpec, outdated: Known[Outdatedness] | Absent | Unknown
+) -> Saved:
+    """Say what it means for a new backup that this machine is outdated, or may be."""
+    encryption = saved.manifest.encryption
+    named = set(wanted.backup.keys.encrypt_to if wanted.backup else ())
+    match outdated:
+        case Known(value):
+            warning = f"{value.what} Its settings for backups may be former ones."
+            if encryption and named.isdisjoint(encryption.recipients):
+                warning += " Only this machine's state can decrypt it: the applied `backup.encrypt-to` has other keys."
+            elif encryption and not named.issubset(encryption.recipients):
+                warning += (
+                    " It is not encrypted for keys that the applied `backup.encrypt-to` lacks."
+                )
+        case Unknown(why) if encryption:
+            warning = f"This backup is encrypted for the keys of this machine's cluster file. {why}"
+        case _:
+            return saved
+    return replace(saved, warnings=(*saved.warnings, warning))
 
 
 def with_signer(saved: Saved, wanted: ClusterSpec) -> Saved:
@@ -155,6 +179,7 @@ async def save(
     member: str = "",
     *,
     scheduled: bool = False,
+    for_recorder: bool = False,
 ) -> Saved:
     """Take a snapshot of `member`, or of the healthiest one, verify and store it.
 
@@ -169,7 +194,9 @@ async def save(
     marks = marks_of(state, None if has_file else addresses)
     compared = await compare_with_backups(marks, context.connection)
     note_marks(state, compared.marks)
-    saved = await save_snapshot(context, place, member, scheduled=scheduled)
+    saved = await save_snapshot(
+        context, place, member, scheduled=scheduled, for_recorder=for_recorder
+    )
     where = str(place.absolute()) if isinstance(place, Path) else saved.where
     mark = BackupMark(as_last_backup(saved.manifest, where), saved.last_write, addresses)
     add_mark(state, replace(mark, last_deletion=saved.last_deletion))
@@ -181,7 +208,12 @@ async def save(
 
 
 async def save_snapshot(
-    context: ClusterContext, place: SnapshotStore | Path, member: str, *, scheduled: bool
+    context: ClusterContext,
+    place: SnapshotStore | Path,
+    member: str,
+    *,
+    scheduled: bool,
+    for_recorder: bool,
 ) -> Saved:
     cluster, connection = context.wanted.name, context.connection
     source = member or await choose_source(connection)
@@ -189,21 +221,27 @@ async def save_snapshot(
     with suppress(Busy):
         keep_assumed(context, "backup save")
     v2 = v2_exporter(connection, context.wanted, context.hosts)
+    is_checked = isinstance(place, Path) and context.lock is not None  # as a change begins
+    outdated = Absent() if is_checked else await outdated_settings(context)
+    lag = outdated.value if isinstance(outdated, Known) else None
     if isinstance(place, Path):
         keyring = Keyring.of(context.wanted, context.state)  # under its lock, if it is held
+        keyring = keyring.without_removed_keys(lag)
         saved = await save_to_file(
             connection, source, cluster, place, context.clock, v2=v2, keyring=keyring
         )
+        if saved.manifest.encryption:
+            saved = with_doubts(saved, context.wanted, outdated)
         return with_signer(saved, context.wanted)
 
     async def save_in(store: SnapshotStore) -> Saved:
-        saving = partial(save_to_store, scheduled=scheduled, v2=v2, outdated_check=checking)
+        saving = partial(
+            save_to_store, scheduled=scheduled, for_recorder=for_recorder, v2=v2, outdated=lag
+        )
         saved = await saving(connection, source, cluster, store, context.clock)
-        return await completed(saved, context, store, await checking if checking else None)
+        return await completed(saved, context, store, outdated)
 
     first, *others = StorePair.of(place).stores
-    has_settings = context.wanted.backup and not context.wanted.backup.is_initial
-    checking = asyncio.create_task(outdated_settings(context)) if has_settings else None
     try:
         saved = await save_in(first)
     except HostFailed as error:
@@ -213,9 +251,6 @@ async def save_snapshot(
         note_damage(context.state, {f"{first.url}/{saved.manifest.name}": error.summary})
         warning = f"Only the second store has this backup. {error.summary}"
         saved = replace(saved, warnings=(*saved.warnings, warning))
-    finally:
-        if checking:
-            checking.cancel()
     return with_signer(saved, context.wanted)
 
 
@@ -314,6 +349,7 @@ async def take_backup(
     root: Path | None,
     *,
     scheduled: bool,
+    for_recorder: bool = False,
 ) -> Saved:
     """Save it, and record it for `status` if the cluster has a state directory `root`."""
     endpoints = context.connection.endpoints
@@ -321,7 +357,7 @@ async def take_backup(
         raise unknown_member(member, endpoints)
     statuses = {} if member else await statuses_of(context.connection)
     member = member or await choose_source(context.connection, statuses)
-    saved = await save(context, place, member, scheduled=scheduled)
+    saved = await save(context, place, member, scheduled=scheduled, for_recorder=for_recorder)
     apart = (
         f"{each} may lead a separate cluster, whose keys this backup lacks. Save it too, with --member {each}"
         for each in other_leaders(statuses, member)

@@ -18,7 +18,7 @@ from etcdpilot.backups.catalogue import (
     mark_verdict,
 )
 from etcdpilot.backups.interface import FileLocked, InUse, Protection, SnapshotStore, StorePair
-from etcdpilot.backups.lineage import timeline_of
+from etcdpilot.backups.lineage import REQUESTED, Lineage, timeline_of
 from etcdpilot.backups.save import Saved
 from etcdpilot.backups.second_store import copy_backup
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
@@ -27,17 +27,25 @@ from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.retention import Retention
-from etcdpilot.planning.commands.retention import Kept, displacing, is_worth_reading, kept
+from etcdpilot.planning.commands.retention import (
+    Kept,
+    awaiting_segment,
+    displacing,
+    is_worth_reading,
+    kept,
+)
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, marks_of, note_damage
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, FULLER_BACKUPS
 from etcdpilot.state.restores import unfinished
-from etcdpilot.workflows.backup.backups import is_first_store, outdated_settings
+from etcdpilot.workflows.backup.backups import is_first_store
 from etcdpilot.workflows.change.applied_retention import note_retention, retention_in_force
+from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import open_cluster
@@ -54,6 +62,7 @@ FORKED = (
 )
 HAS_DELETED_KEYS = "has the keys that were deleted"
 SHARED = "the old cluster may still run"
+NOT_DELETED = "No backup is deleted."
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +117,7 @@ async def prune(
     own = [x for x in stored.own if x.name in judged and timeline_of(x) not in shared]
     holder = backup_of(next(reversed(stored.state_copies), ""))
     expired = await expired_segments(chains, (stream or StreamSpec()).keep)
+    unnamed = awaiting_segment(own, expired.bases, now)
     protections: dict[str, Protection] = {}
     marked = (backup_of(each) for each in stored.files if each.endswith(SPARED))
     undecided = dict.fromkeys(marked, HAS_DELETED_KEYS) | awaiting_decision(StateFolder(root))
@@ -119,7 +129,8 @@ async def prune(
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protections[file].lock
         reason = reason or undecided.get(manifest.name, "")
-        reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
+        is_base = expired.needs(manifest) or manifest.name in unnamed
+        reason = reason or ("recorded changes need it" if is_base else "")
         return reason or ("has the newest copy of the state" if manifest.name == holder else "")
 
     staying = await kept_after_checks(
@@ -255,18 +266,28 @@ async def prune_both(
     every backup by the user's `policy`.
 
     With the first store, the second one is pruned too. Each is judged by the backups that it has,
-    so one that lags behind loses none that it needs. An outdated machine deletes nothing: with a
-    `policy`, that raises Outdated."""
+    so one that lags behind loses none that it needs. A machine that is outdated, or may be, deletes
+    nothing: with a `policy`, that raises an error. A policy for a lineage that the user names takes
+    nothing from this machine, so it works when the hosts are gone."""
     state, written = StateFolder(root), Retention.of(wanted.backup)
     every, newest = policy is not None, None
     if (policy or written.keep) and wanted.has_hosts and state.identity() is not None:
         async with open_cluster(wanted, root) as context:
-            outdated = await outdated_settings(context)
+            outdated = await find_outdatedness_patiently(context)
             newest = context.newest_generation
-        if outdated and every:
-            raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
-        if outdated:
-            return Pruned((), (), warnings=(f"{outdated.what} So no backup is deleted.",))
+        match outdated:
+            case Known(lag) if every:
+                raise Outdated(lag.what, why=lag.why, remedy=lag.remedy)
+            case Known(lag):
+                warning = (
+                    f"{lag.what} So no backup is deleted. {mention('plan')} says how to catch up."
+                )
+                return Pruned((), (), warnings=(warning,))
+            case Unknown(why) if not every:
+                return Pruned((), (), warnings=(unchecked_warning(why, state),), has_failed=True)
+            case Unknown(why, advice) if not REQUESTED.get():
+                remedy = Remedy(advice, "If they are gone for good:", with_lineage(state))
+                raise HostFailed(wanted.name, NOT_DELETED, why=why, remedy=remedy)
     if applies and delete:
         with suppress(OSError):  # a full disk must still be pruned
             note_retention(state, written)
@@ -289,6 +310,22 @@ async def prune_both(
         copy=results.get(pair.stores[-1]),
         warnings=(*pruned.warnings, *failures, *pending),
         has_pending_edit=bool(pending),
+    )
+
+
+def own_lineage(state: StateFolder) -> str:
+    return next(iter(Lineage.of(state).timelines), "ID")
+
+
+def with_lineage(state: StateFolder) -> Command:
+    return Command("backup prune --keep-last 7 --lineage {}", own_lineage(state))
+
+
+def unchecked_warning(why: str, state: StateFolder) -> str:
+    by_hand = mention(f"backup prune --keep-last 7 --lineage {own_lineage(state)}")
+    return (
+        f"{NOT_DELETED} {why} See {mention('check hosts')}. "
+        f"If the hosts are gone for good, name the rule and the lineage, as in {by_hand}."
     )
 
 

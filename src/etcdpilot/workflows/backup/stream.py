@@ -23,14 +23,14 @@ from etcdpilot.libs.memory import return_large_blocks
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports import progress
 from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
-from etcdpilot.workflows.backup.backups import take_backup
+from etcdpilot.workflows.backup.backups import outdated_settings, take_backup
 from etcdpilot.workflows.change.applied_retention import retention_in_force
-from etcdpilot.workflows.change.outdated_copies import require_current
+from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
 from etcdpilot.workflows.context.backup_stores import store_of, stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.recorded_changes import chains_in
@@ -42,6 +42,7 @@ USUAL = Pace()
 NOTE_SECONDS = 20.0  # the state may be a Secret, so it is not written for each segment
 REPEAT_SECONDS = 60.0  # for the same message
 PRUNE_SECONDS = 3600.0
+KEYS_SECONDS = 60.0  # until the hosts are asked again whether a key was removed
 MOST_GAPS = 10
 # The first releases whose watches lose no events around a compaction.
 SOUND_WATCHES = {(3, 5): Version(3, 5, 22), (3, 6): Version(3, 6, 2)}
@@ -206,7 +207,9 @@ async def record_once(
 ) -> None:
     async def snapshot() -> Manifest:
         progress.listener.set(progress.ignore)  # it is no news in a log
-        saved = await take_backup(context, chains.store, "", notes.root, scheduled=True)
+        saved = await take_backup(
+            context, chains.store, "", notes.root, scheduled=True, for_recorder=True
+        )
         for warning in saved.warnings:
             notes.says(f"! {' '.join(warning.split())}")
         return saved.manifest
@@ -219,7 +222,25 @@ async def record_once(
     if notes.mirror is not None:
         stores = (chains.store, notes.mirror.second.store)
         chains.store = StorePair(stores, for_recorder=True).as_store()
-    await Recorder(chains, context.connection, snapshot, notes, pace, quota).run()
+    await drop_removed_keys(context, chains)
+    recorder = Recorder(chains, context.connection, snapshot, notes, pace, quota)
+    await first_to_end((recorder.run(), keep_checking_keys(context, chains)), [])
+
+
+async def keep_checking_keys(context: ClusterContext, chains: Chains) -> None:
+    while True:
+        await asyncio.sleep(KEYS_SECONDS)
+        with suppress(EtcdpilotError):  # recording goes on while the state does not answer
+            await drop_removed_keys(context, chains)
+
+
+async def drop_removed_keys(context: ClusterContext, chains: Chains) -> None:
+    """Stop encrypting for keys that another machine has removed. While the hosts do not answer,
+    their last answer counts."""
+    answer = await outdated_settings(context)
+    if not isinstance(answer, Unknown):
+        outdated = answer.value if isinstance(answer, Known) else None
+        chains.store.keyring = chains.keys.drop_removed_keys(outdated)
 
 
 async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:
@@ -247,8 +268,11 @@ async def keep_pruning(
             if not Lineage.of(chains.store.keyring.state).timelines:
                 continue
             async with opening() as context:
-                if context.wanted.has_hosts:
-                    await require_current(context)
+                answer = await find_outdatedness_patiently(context)
+            if isinstance(answer, Known | Unknown):
+                why = answer.value.what if isinstance(answer, Known) else answer.why
+                notes.says(f"! Old segments were not deleted: {why}")
+                continue
             state, newest = StateFolder(cluster.state), context.newest_generation
             retention = retention_in_force(cluster.wanted, state, newest, notes=True)
             expired = await expired_segments(chains, retention.stream)

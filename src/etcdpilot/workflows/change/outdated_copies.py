@@ -10,9 +10,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
-from etcdpilot.model.state.generations import AppliedFile, Generation, Outdatedness, SettingChange
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.generations import (
+    CLUSTER_ID,
+    AppliedFile,
+    Generation,
+    Outdatedness,
+    SettingChange,
+)
 from etcdpilot.observing.generations import HostGenerations, read_generations
 from etcdpilot.state.generations import digests_of_parts, has_had
 from etcdpilot.state.records import FORMER, GENERATION
@@ -24,6 +32,9 @@ if TYPE_CHECKING:
 
 REVERT = "revert"  # if waived, the cluster file may take back changes that this clone has not had
 HINT_SECONDS = 5.0  # with the login, if only the explanation of an error depends on it
+# If kubeadm decides on the members, the other sections of a cluster file only describe its work.
+OWN_SECTIONS = ("backup.", "upkeep.", "state.")
+WRITTEN_BY_REPAIR = "adopted/*/cluster.yaml"
 Result = TypeVar("Result")
 
 
@@ -56,11 +67,13 @@ def outdatedness(
     file, applied = before_edit or wanted.file, newest.file
     edits = needed_edits(context, file, applied) if file and applied else ()
     of_state = None if newest == own else state_outdatedness(context, own, newest)
+    if of_state is not None and applied is not None:
+        of_state = replace(of_state, applied=applied.settings)
     if not edits or file is None or applied is None:
         return of_state
     from etcdpilot.planning.checks.outdated import outdated_file, way_to_newer_file
 
-    of_file = outdated_file(file.name, applied, edits)
+    of_file = replace(outdated_file(file.name, applied, edits), applied=applied.settings)
     if of_state is None:
         return of_file
     both = Remedy(way_to_newer_file(file.name, edits), of_state.remedy)
@@ -79,7 +92,8 @@ def state_outdatedness(
 ) -> Outdatedness | None:
     """Describe how this machine's state lags behind the `newest` generation, or return None.
 
-    A change that has left all records as they were outdates no copy.
+    A change that has left all records as they were outdates no copy. With kubeadm, each command
+    reads all of them from the nodes again, except for the cluster's ID.
     """
     from etcdpilot.planning.checks.outdated import missing_passwords, outdated_state
 
@@ -87,6 +101,9 @@ def state_outdatedness(
         return missing_passwords(context.wanted, newest)
     parts = digests_of_parts(context.state)
     differing = [part for part in parts if newest.parts and newest.parts.get(part) != parts[part]]
+    if newest.parts and context.wanted.abilities.follows_manager:
+        is_replaced = context.identity.cluster_id not in newest.cluster_ids[-1:]
+        differing = [CLUSTER_ID] if is_replaced else []
     if newest.parts and not differing:
         return None
     outdated = outdated_state(context.wanted, own, newest, differing)
@@ -102,8 +119,11 @@ def is_tracked(wanted: ClusterSpec) -> bool:
     """Tell whether the applied versions of this cluster's file are recorded, to detect old copies.
 
     An external cluster has no file. An `EtcdCluster` resource needs no record, because there is
-    only one copy of it.
+    only one copy of it. The file that `repair --host` writes for kubeadm's nodes has none of the
+    user's settings, so it must not take the place of theirs.
     """
+    if wanted.abilities.follows_manager and wanted.file:
+        return not Path(wanted.file.path).match(WRITTEN_BY_REPAIR)
     return wanted.has_hosts and not wanted.is_from_resource
 
 
@@ -123,6 +143,8 @@ def needed_edits(
     from etcdpilot.planning.checks.applied_files import makes_edits, missing_edits
 
     edits, edited = missing_edits(settings_of(file.text), applied), context.wanted.file or file
+    if context.wanted.abilities.follows_manager:
+        edits = tuple(each for each in edits if each.key.startswith(OWN_SECTIONS))
     if not edits or makes_edits(settings_of(edited.text), edits) or is_reverted(file, applied):
         return ()
     return edits
@@ -143,17 +165,48 @@ def is_reverted(file: FileText, applied: AppliedFile) -> bool:
 
 
 async def find_outdatedness(
-    context: ClusterContext, seconds: float, before_edit: FileText | None = None
-) -> Outdatedness | None:
+    context: ClusterContext, seconds: float | None, before_edit: FileText | None = None
+) -> Known[Outdatedness] | Absent | Unknown:
     """Ask the hosts how this machine's state or file lags behind, waiting at most `seconds`.
 
-    Return None if neither is known to be outdated, or the state has no cluster.
+    Absent means that both are current, or that there is nothing to lag behind: the state has no
+    cluster, or the cluster has no hosts.
     """
-    if context.state.identity() is None:
-        return None
+    if not context.wanted.has_hosts or context.state.identity() is None:
+        return Absent()
     on_hosts = await read_generations(context.wanted, context.hosts, seconds)
     context.newest_generation = latest(context.state, on_hosts)
-    return outdatedness(context, on_hosts, before_edit)
+    if outdated := outdatedness(context, on_hosts, before_edit):
+        return Known(outdated)
+    return missing_answers(context, on_hosts) or Absent()
+
+
+def missing_answers(context: ClusterContext, on_hosts: HostGenerations) -> Unknown | None:
+    """Say which hosts could not be read, unless the newest generation is known all the same.
+
+    A change needs the lock of most hosts, so any half of them has one that has seen it. A shared
+    state has the newest generation itself.
+    """
+    wanted, state = context.wanted, context.state
+    unread = tuple(each.name for each in wanted.members if each.name in on_hosts.failures)
+    if 2 * len(unread) <= len(wanted.names):
+        return None
+    if state.places.is_shared and state.store.problem() is None:
+        return None
+    causes = " ".join(dict.fromkeys(on_hosts.failures[name] for name in unread))
+    return Unknown(
+        "It is unknown whether this machine's state and cluster file are outdated: "
+        f"the record of the last change could not be read for {listed(unread)}. {causes}",
+        Remedy("To see why the hosts do not answer:", Command("check hosts")),
+    )
+
+
+async def find_outdatedness_patiently(
+    context: ClusterContext,
+) -> Known[Outdatedness] | Absent | Unknown:
+    """Do the same for a deletion. It waits for slow hosts, but only if it needs their answers."""
+    outdated = await find_outdatedness(context, HINT_SECONDS)
+    return await find_outdatedness(context, None) if isinstance(outdated, Unknown) else outdated
 
 
 async def require_current(
@@ -187,15 +240,16 @@ async def outdated_first(
     except (Busy, NotInCharge, Outdated):
         raise
     except EtcdpilotError:
-        outdated = None
+        answer = None
         with suppress(EtcdpilotError):
             async with AsyncExitStack() as stack:
                 if opened is None:
                     opened = await stack.enter_async_context(open_cluster(wanted, state))
                 opened.waived = waived
-                outdated = await find_outdatedness(opened, HINT_SECONDS, file)
-        if outdated is None:
+                answer = await find_outdatedness(opened, HINT_SECONDS, file)
+        if not isinstance(answer, Known):
             raise
+        outdated = answer.value
         raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
 
 

@@ -300,7 +300,7 @@ async def observe_cluster(
             desired_state(context, inputs),
             backups=backups,
             auth=auth,
-            outdated=outdated,
+            outdated=outdated.value if isinstance(outdated, Known) else None,
             stored_backups="" if inputs.has_formed else await stored_backups_advice(context),
         ),
         findings=(

@@ -61,7 +61,7 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
         from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 
         outdated = await find_outdatedness(context, HINT_SECONDS)
-        if outdated is not None and outdated.misleads:
+        if isinstance(outdated, Known) and outdated.value.misleads:
             status = as_misled(status)
     work = unfinished_work(context.state.root)
     is_interrupted = not status.is_missing and unfinished_step(context.state)

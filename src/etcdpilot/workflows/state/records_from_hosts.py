@@ -62,6 +62,10 @@ async def catch_up(
     ids = set(cluster_ids_of(state))
     if on_hosts.newest_of(ids) is None and any(on_hosts.found.values()):
         raise of_another_cluster(wanted.name)
+    if wanted.abilities.follows_manager:  # each command reads the rest from the nodes
+        if newest is not None:
+            take_cluster_id(context, state, newest)
+        return
     observed = (await planning_input.look(context)).observed
     has_its_cas = await keep_trusted_authorities(context, state, tell)
     if newest is not None or has_its_cas:
@@ -94,6 +98,17 @@ def of_another_cluster(name: str) -> Refused:
         remedy=Remedy("Import the state that it was created with:", Command("state import FILE")),
         code="I1",
     )
+
+
+def take_cluster_id(context: ClusterContext, state: LockedState, newest: Generation) -> None:
+    """Take the ID that a restore has given the cluster from the generation, where hosts have no
+    markers."""
+    before, present = context.identity, newest.cluster_ids[-1]
+    if present != before.cluster_id:
+        former = {each.cluster_id: each for each in (*state.read(records.FORMER), *newest.former)}
+        state.write(records.FORMER, tuple(former.values()))
+        note_former(state, before, context.clock.now().isoformat())
+        state.write(records.IDENTITY, replace(before, cluster_id=present))
 
 
 def take_identity(
