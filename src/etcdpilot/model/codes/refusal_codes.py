@@ -308,6 +308,12 @@ REFUSALS: dict[str, Explanation] = {
         "The member could start with other options than you meant.",
         "Correct the findings by hand.",
     ),
+    "REF-059": Explanation(
+        "The members' keys could not be compared",
+        "A member is going to get a vote, or to give up its data, and the keys of a voter could not be read.",
+        "A new member copies the leader. If the leader's data is wrong, that copy could make it the majority.",
+        "Run the command again when `etcdpilot doctor --compare-data` can read that voter, or remove the voter first.",
+    ),
     "REF-060": Explanation(
         "A member is stopped for maintenance",
         "The change restarts or adds members, or needs that member for a quorum.",
