@@ -27,7 +27,7 @@ from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.observing.installed import containers
 from etcdpilot.rendering import consumer_commands, patroni_commands
-from etcdpilot.rendering.guard import guard_text
+from etcdpilot.rendering.guard import GUARD, guard_text
 from etcdpilot.rendering.local_script import local_script
 from etcdpilot.workflows.repair.foreign.embedded import PUBLISH
 from tests.checks.shell_sources import Source, script_runners, sources_in
@@ -56,7 +56,7 @@ NOT_SCRIPTS = {
     "features.operator.manifests": ("--metrics-address=",),  # the kubelet expands it
     "hosts.scripts.shell_words": ("'\"$n",),  # a quoted newline
     "lint.unit_rules": ("Remove redirections",),
-    "rendering.guard": ("wal=",),  # an edit of its script
+    "rendering.guard": ("#!/bin/sh\n# Written by etcdpilot. Runs",),  # only its beginning
 }
 PLACEHOLDER = re.compile(r"@[A-Z]+@|\{\w+\}|[{}]")
 INNER_SCRIPT = re.compile(r"\b(sh|bash) -c '([^']+)'")
@@ -78,7 +78,7 @@ def rendered_scripts():
     cluster = load(CLUSTER).spec
     (member,), (patroni,) = cluster.members, cluster.consumers
     yield local_script(member, {"name": "a"})
-    yield guard_text(replace(member, paths=replace(member.paths, wal="/wal")))
+    yield from (GUARD, guard_text(cluster, member))
     for program in Program:
         consumer = replace(patroni, program=program)
         yield consumer_commands.stopped_command(consumer)

@@ -1,4 +1,4 @@
-"""An etcdpilot that was suspended cannot change anything after another one took over its lock."""
+"""A controller that has lost its lock, and members whose cluster was replaced, can do no harm."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from lab.hosts import Lab
-from lab.hosts.installations.own_cluster import Site
+from lab.hosts.installations.own_cluster import Site, pid
 from lab.hosts.site import CRASH_INJECTION
 from lab.support.extent import LONG
 from lab.support.waits import until
@@ -100,3 +100,26 @@ def test_a_command_stops_working_on_a_removed_host_after_another_controller_took
     said, _ = first.communicate()
     assert first.returncode == 4 and "Nothing was changed after that" in said, said
     assert voters(second) == {"etcd-0", "etcd-1", "etcd-2"} and second.healthy()
+
+
+def test_two_lost_hosts_that_boot_after_a_rebuild_stay_down_until_they_rejoin(site: Site) -> None:
+    site.ctl("put", "before", "1")
+    lost = site.lab.hosts[1:]
+    for host in lost:
+        host.power_cut()
+    without = ("--lost", "etcd-1", "--lost", "etcd-2")
+    site.run("recover", "quorum", *without, "--yes-i-mean", "prod", timeout=300)
+    site.ctl("put", "after", "1")
+    for host in lost:
+        host.start_booting()
+    for host in lost:
+        host.wait_until_up()
+        until(lambda host=host: "its cluster was replaced" in host.journal("etcd"), 60)
+    assert [pid(host) for host in lost] == ["0", "0"]
+
+    diagnosis = site.run("doctor", code=1).stdout
+    print(diagnosis)
+    assert "CLU-027" in diagnosis and "etcdpilot repair" in diagnosis
+    site.run("repair", "--yes", timeout=300)
+    assert voters(site) == {"etcd-0", "etcd-1", "etcd-2"} and site.healthy()
+    assert site.ctl("get", "", "--prefix", "--keys-only").split() == ["after", "before"]

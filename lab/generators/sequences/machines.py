@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from lab.generators.sequences.places import BOOT, HostsPlace, LocalPlace, Place
+from lab.support.guards import cutting_off_guard
 from lab.support.waits import until
 
 WRITE = "acknowledged-[0-9]*-write"  # the value of each write, as grep finds it in a database
@@ -31,6 +32,9 @@ class Machines(ABC):
     @abstractmethod
     def data(self, name: str) -> str:
         """Return the path of the member's data directory."""
+
+    @abstractmethod
+    def marker(self, name: str) -> str: ...
 
     @abstractmethod
     def stop(self, names: Iterable[str]) -> None:
@@ -88,9 +92,11 @@ class Machines(ABC):
         self.shell(name, scripts[verb])
 
     def lose(self, names: Iterable[str]) -> None:
+        """If they return, they do so in a partition: their guards get no answer."""
         self.stop(names)
         for name in names:
             self.lost[name] = self.writes(name)
+            self.shell(name, cutting_off_guard(self.marker(name)))
             self.switch_off(name)
 
     def bring_back(self, name: str) -> None:
@@ -132,6 +138,9 @@ class LocalMachines(Machines):
 
     def data(self, name: str) -> str:
         return str(self.home(name) / "data")
+
+    def marker(self, name: str) -> str:
+        return str(self.home(name) / "etcdpilot.json")
 
     def surroundings(self, name: str) -> str:
         return f"{self.home(name)}*"
@@ -178,6 +187,9 @@ class HostMachines(Machines):
 
     def data(self, name: str) -> str:
         return self.place.data
+
+    def marker(self, name: str) -> str:
+        return "/etc/etcd/etcdpilot.json"
 
     def stop(self, names: Iterable[str]) -> None:
         for name in names:

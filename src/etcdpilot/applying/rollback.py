@@ -26,6 +26,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, PreviousFile
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.members.member_status import ask_only
+from etcdpilot.rendering.guard import guard_path
 
 
 async def keep_files(
@@ -38,11 +39,14 @@ async def keep_files(
     """
     for name, specs in step.files:
         text_paths = {spec.path for spec in specs if isinstance(spec.content, Text)}
-        marker = context.wanted.machine(name).paths.marker
-        files = [file for file in coming.get(name, ()) if file.path != marker]
+        member = context.wanted.machine(name)
+        has_settings = bool(text_paths - {member.paths.marker, guard_path(member)})
+        files = [file for file in coming.get(name, ()) if file.path != member.paths.marker]
+        if not has_settings:  # a new guard alone is no change of the member
+            files = [file for file in files if file.path not in text_paths]
         if len(coming) > 1:
             files = [file for file in files if file.path in text_paths]
-        if text_paths - {marker} and context.recorded.formed:
+        if has_settings and context.recorded.formed:
             context.reconfigured.add(name)
         if files and name in context.to_start:
             await keep_member_files(name, files, text_paths, context)

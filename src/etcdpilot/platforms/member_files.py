@@ -60,6 +60,7 @@ def wanted_files(
         member_ids=ids_on(member.name, dict(recorded.member_ids)),
         token_hash=hashlib.sha256(recorded.token.encode()).hexdigest(),
         last_index=0,
+        peer_endpoints=peer_endpoints(wanted, member, recorded),
     )
     certificates = (with_digest(file, recorded) for file in certificate_files(wanted, member))
     return (*certificates, *member_files(wanted, member, initial, marker))
@@ -73,6 +74,21 @@ def ids_on(name: str, ids: dict[str, str]) -> tuple[tuple[str, str], ...]:
         before = plain_name(each)
         named.append((each if before == name or before in ids else before, member_id))
     return tuple(sorted(named))
+
+
+def peer_endpoints(
+    wanted: ClusterSpec, member: MemberSpec, recorded: RecordedState
+) -> tuple[str, ...]:
+    """Return a client URL of each other member that has run in this cluster, for the guard.
+
+    A pod gets none, because it has no shell that could ask them.
+    """
+    if not wanted.abilities.has_shell:
+        return ()
+    others = dict(recorded.member_ids).keys() - {member.name}
+    peers = (each for each in (*wanted.members, *wanted.former) if each.name in others)
+    urls = {peer.advertise_client_urls[0] for peer in peers}
+    return tuple(sorted(urls.difference(member.advertise_client_urls)))
 
 
 def with_digest(file: FileSpec, recorded: RecordedState) -> FileSpec:

@@ -22,7 +22,7 @@ class HostPlatform(Platform):
 
     def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
         owner = files_owner(self.wanted, member)
-        return (FileSpec(guard_path(member), 0o755, owner, Text(guard_text(member))),)
+        return (FileSpec(guard_path(member), 0o755, owner, Text(guard_text(self.wanted, member))),)
 
     def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
         own = (file for file in files if not isinstance(file.content, InstalledFile))

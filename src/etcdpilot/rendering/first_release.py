@@ -7,16 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
-if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
-
 TIMERS = {"heartbeat-interval": "20", "election-timeout": "200"}  # of `timers: loopback`
 
-# Its guard.sh has other messages, and does the same.
+# Its guard.sh, by which its local members are recognised.
 GUARD_SHA256 = "fe8565abe3832334a2dd083bf1321445c2950b5ff8b233239a87d298da8b3220"
 
 
@@ -31,20 +27,6 @@ def with_its_timers(wanted: ClusterSpec, names: Collection[str]) -> ClusterSpec:
         return replace(member, options=tuple(options.items()), has_first_timers=True)
 
     return replace(wanted, members=tuple(map(changed, wanted.members))) if names else wanted
-
-
-def with_present_guard(plan: Plan) -> Plan:
-    """Its saved plan, with today's guard.sh in place of its own."""
-    from etcdpilot.model.spec.files import FileSpec, Text  # `status` needs none of these
-    from etcdpilot.model.steps.steps import with_each_file
-    from etcdpilot.rendering.guard import GUARD
-
-    def renewed(file: FileSpec) -> FileSpec:
-        is_guard = isinstance(file.content, Text) and file.content.sha256 == GUARD_SHA256
-        return replace(file, content=Text(GUARD)) if is_guard else file
-
-    steps = tuple(replace(each, step=with_each_file(each.step, renewed)) for each in plan.steps)
-    return replace(plan, steps=steps)
 
 
 def spec_as_in_first_release(wanted: ClusterSpec) -> ClusterSpec:

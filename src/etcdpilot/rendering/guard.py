@@ -1,72 +1,51 @@
-"""The script that runs before every start, and keeps a member from starting without its data.
+"""The script that runs before every start, and keeps a member from starting with the wrong data.
 
 A voter that starts again with an empty disk could vote for a leader that lacks acknowledged writes,
-which would then be lost.
+which would then be lost. Members that have missed a restore could form the old cluster again.
+
+Hosts only need sh, coreutils and the etcdctl beside etcd.
 """
 
-from etcdpilot.model.spec.cluster import MemberSpec
+import shlex
 
-# Hosts only need sh and coreutils. Paths are arguments of the script, so a shell never interprets
-# them.
-GUARD = r"""#!/bin/sh
-# Written by etcdpilot. Runs before every start of this member: guard.sh DATA MARKER MEMBER
-# Where the marker says that the member has run in its cluster, it must find the data of that cluster.
-export LC_ALL=C
-data=$1 marker=$2 member=$3 wal=$1/member/wal
+from etcdpilot.files.scripts import script_beside
+from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
-refuse() {
-    printf 'etcdpilot does not let %s start: %s. Without its own data, acknowledged writes could be lost. %s\n' \
-        "$member" "$1" "If a disk is not mounted, mount it; if the data is lost: etcdpilot member replace $member" >&2
-    exit 1
-}
-
-[ -r "$marker" ] || exit 0
-identity='' last=0
-while IFS= read -r line; do
-    value=${line#*: }
-    value=${value%,}
-    value=${value#\"}
-    value=${value%\"}
-    case $line in
-    '  "wal_identity": '*) identity=$value ;;
-    '  "last_index": '*) last=$value ;;
-    esac
-done <"$marker"
-[ -n "$identity" ] || exit 0
-
-found='' ours='' newest=0000000000000000
-for file in "$wal"/*.wal; do
-    [ -f "$file" ] || continue
-    found=yes
-    case $(od -A n -v -t x1 -N 256 -- "$file" | tr -d ' \n') in
-    *"$identity"*) ours=yes ;;
-    esac
-done
-
-case $identity in
-08*)
-    [ -d "$data" ] || refuse "its data directory $data is missing"
-    [ -n "$found" ] || refuse "its data directory $data contains no write-ahead log, although the member has run before"
-    ;;
-esac
-[ -n "$found" ] || exit 0
-[ -n "$ours" ] || refuse "the data in $data belongs to another cluster or another member"
-
-for file in "$wal"/*.wal "$data"/member/snap/*.snap; do
-    index=${file##*-}
-    index=${index%.*}
-    [ "${#index}" = 16 ] && newest=$(printf '%s\n%s\n' "$newest" "$index" | sort | tail -n 1)
-done
-noted=$(printf '%016x' "$last") || exit 0
-[ "$(printf '%s\n%s\n' "$noted" "$newest" | sort | tail -n 1)" = "$newest" ] ||
-    refuse "the data in $data is older than when the member last ran"
-exit 0
-"""
+ASKING_SECONDS = 2.5  # for all peers together
+# A restore begins a whole BUMP above the old cluster, which may have gone on writing since.
+FAR_HIGHER = BUMP // 2
+GUARD = script_beside(__file__, "guard.sh", SECONDS=ASKING_SECONDS, FAR=FAR_HIGHER).lstrip()
+HEADER = "#!/bin/sh\n# Written by etcdpilot. Runs before every start of this member"
+ETCDCTL = " # etcdctl and its options"
 
 
-def guard_text(member: MemberSpec) -> str:
-    """A separate directory of the WAL is one more argument."""
-    return GUARD.replace("wal=$1/member/wal", "wal=$4") if member.paths.wal else GUARD
+def guard_text(spec: ClusterSpec, member: MemberSpec) -> str:
+    """Return the script, with the command by which this member asks its peers.
+
+    That is no argument of the script, because a change of the unit would restart the member.
+    """
+    return GUARD.replace(ETCDCTL, f" {shlex.join(peer_client(spec, member))}{ETCDCTL}")
+
+
+def peer_client(spec: ClusterSpec, member: MemberSpec) -> tuple[str, ...]:
+    """Return etcdctl with a certificate whose key the member's user may read.
+
+    That of a peer is always made for calls to others, but counts only if it has the clients' CA.
+    """
+    etcdctl = f"{member.paths.bin}/etcdctl"
+    if not spec.encrypted:
+        return (etcdctl,)
+    files = spec.certificate_paths(member)
+    cert, key = files.server_cert, files.server_key
+    if spec.tls.single_authority:
+        cert, key = files.peer_cert, files.peer_key
+    return (etcdctl, f"--cacert={files.client_ca}", f"--cert={cert}", f"--key={key}")
+
+
+def is_guard(text: str) -> bool:
+    """Tell whether this is the script, as any release of etcdpilot writes it."""
+    return text.startswith(HEADER)
 
 
 def guard_path(member: MemberSpec) -> str:

@@ -1,11 +1,13 @@
 """`etcdpilot.json` on every host: the identity of its cluster, for all state directories.
 
-The guard relies on two rules:
+The guard relies on three rules:
 
 - `member_ids` contains a member only after it was running. From then on it does not start without
   its data.
 - `last_index` comes from the names of WAL and snapshot files (`DataObservation.last_index`). It is
   not raft's index.
+- `peer_endpoints` has only members of this very cluster. So it never asks one that a restore has
+  left out.
 
 The record of the last run (`last_index`, `last_run`) is written when a member starts. It is not
 part of plans.
@@ -54,6 +56,8 @@ def marker_text(marker: Marker) -> str:
         "last_index": marker.last_index,
         "wal_identity": wal_identity(marker),
     }
+    if marker.peer_endpoints:
+        fields["peer_endpoints"] = " ".join(marker.peer_endpoints)
     if marker.last_run is not None:
         fields["last_run"] = encode(marker.last_run, tagged=False)
     return json.dumps(fields, indent=2) + "\n"
@@ -77,6 +81,7 @@ def read_marker(text: str) -> Marker:
             token_hash=str(fields["token_hash"]),
             last_index=int(fields["last_index"]),
             last_run=decode(LastRun, fields["last_run"]) if "last_run" in fields else None,
+            peer_endpoints=tuple(fields.get("peer_endpoints", "").split()),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise ValueError("it is not an etcdpilot.json that etcdpilot wrote") from error

@@ -8,6 +8,7 @@ import pytest
 
 from etcdpilot import SyncClient
 from lab.support.extent import long_case, only_long
+from lab.support.guards import cutting_off_guard
 from lab.support.local import changing
 from lab.support.waits import until
 from tests.support.way_back import printed_way_back
@@ -50,6 +51,7 @@ def return_after_recovery(cluster, images=None):
     for name, home in zip(LOST, homes, strict=True):
         shutil.rmtree(home, ignore_errors=True)
         ((images or cluster.path) / name).rename(home)
+        subprocess.run(["sh", "-c", cutting_off_guard(home / "etcdpilot.json")], check=True)
         subprocess.run(["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', home / "run"], check=True)
     until(
         lambda: (

@@ -58,11 +58,16 @@ def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
     released.run("kv", "put", "a", "1")
     members = folder.members()
     assert len(members) == 3 and folder.run("status", "-o", "json").document["cluster"]["healthy"]
-    folder.run("plan", "--exit-code")
+    assert [each["step"] for each in folder.run("plan", "-o", "json").document["steps"]] == [
+        "WriteFiles"
+    ]
     for words in (("apply", "--yes"), ("up",), ("health",), ("plan", "--exit-code")):
         folder.run(*words)
     assert folder.members() == members
     assert folder.run("kv", "get", "a", "--raw").out.strip() == "1"
+    files = folder.path / ".etcdpilot/dev/members/etcd-0"
+    assert "peer_endpoints" in (files / "guard.sh").read_text()
+    assert "peer_endpoints" in (files / "etcdpilot.json").read_text()
     folder.run("down")
     assert folder.members() == {}
 

@@ -20,7 +20,7 @@ from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.platforms.systemd import needs_restart
 from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
-from etcdpilot.rendering.guard import GUARD
+from etcdpilot.rendering.guard import is_guard
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION, MACHINES
 from etcdpilot.workflows.context.cluster_file import interpret
@@ -139,13 +139,14 @@ def files_today(release: str, example: str, **more) -> tuple[FileSpec, ...]:
     [(path.parts[-3], path.name) for path in sorted(HERE.glob("*/examples/*.yaml"))],
 )
 def test_an_example_of_a_release_gives_members_the_same_files(release, example):
+    """Only the guard differs, which is written without a restart."""
     before = recorded_files(release, example)
-    if release != FIRST:
-        assert files_today(release, example) == before
-        return
-    today = files_today(release, example, adapted=first_release.spec_as_in_first_release)
-    ((old, new),) = [pair for pair in zip(before, today, strict=True) if pair[0] != pair[1]]
-    assert (old.content.sha256, new.content) == (first_release.GUARD_SHA256, Text(GUARD))
+    options = {"adapted": first_release.spec_as_in_first_release} if release == FIRST else {}
+    for old, new in zip(before, files_today(release, example, **options), strict=True):
+        if old.path.endswith("/guard.sh"):
+            assert is_guard(old.content.text) and new == replace(old, content=new.content)
+        else:
+            assert new == old
 
 
 def test_the_reason_of_the_first_guard_is_found_in_a_log():

@@ -137,6 +137,7 @@ class Marker:
     token_hash: str
     last_index: int
     last_run: LastRun | None = None  # None from an older etcdpilot, or before the first start
+    peer_endpoints: tuple[str, ...] = ()  # client URLs of the other members, which its guard asks
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,8 +21,7 @@ from etcdpilot.model.spec.files import (
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.checks.certificates import bundle_hash, due
 from etcdpilot.platforms.registry import platform_of
-from etcdpilot.rendering.first_release import GUARD_SHA256
-from etcdpilot.rendering.guard import GUARD
+from etcdpilot.rendering.guard import is_guard
 from etcdpilot.rendering.marker import is_marker, without_last_run
 from etcdpilot.rendering.options import initial_cluster, member_options
 
@@ -96,8 +95,6 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
     match file.content:
         case Text(text) if is_marker(text):
             return without_last_run(on_host.text) != text
-        case Text(text) if text == GUARD and on_host.sha256 == GUARD_SHA256:
-            return False
         case Text() as text:
             return on_host.sha256 != text.sha256
         case AuthorityBundle(authorities):
@@ -159,15 +156,16 @@ def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]
 def setting_lines(file: FileSpec) -> list[str]:
     """Return a file's lines for a comparison of settings, without those about `initial-cluster`.
 
-    There are none for the marker, or for a file that is not plain text.
+    There are none for the guard and its marker, or for a file that is not plain text.
     """
     return lasting_lines(file.content.text) if isinstance(file.content, Text) else []
 
 
 def lasting_lines(text: str) -> list[str]:
-    """Return a file's lines, without those about `initial-cluster`, or none for the marker.
+    """Return a file's lines, without those about `initial-cluster`.
 
-    What is left does not change with the cluster's ID or member list.
+    What is left does not change with the cluster's ID or member list. The guard and its marker have
+    none, because etcd does not read them.
     """
-    lines = [] if is_marker(text) else text.splitlines()
+    lines = [] if is_marker(text) or is_guard(text) else text.splitlines()
     return [each for each in lines if not re.search("initial.cluster", each, re.IGNORECASE)]

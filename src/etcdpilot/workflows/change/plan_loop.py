@@ -17,8 +17,8 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
+from etcdpilot.planning.checks.guard_files import without_guard_files
 from etcdpilot.planning.commands.external import without_hosts
-from etcdpilot.rendering import first_release
 from etcdpilot.state.runs import RunRecord
 from etcdpilot.workflows.change import open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
@@ -231,8 +231,7 @@ def require_as_saved(plan: Plan, saved: Plan | None) -> None:
     """Raise StalePlanError if there is a saved plan, and this one differs from it."""
     if saved is None:
         return
-    expected = first_release.with_present_guard(saved)
-    if difference := first_difference(expected, plan):
+    if difference := first_difference(without_guard_files(saved), without_guard_files(plan)):
         raise outdated_plan(difference)
 
 
