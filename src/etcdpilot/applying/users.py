@@ -20,6 +20,8 @@ from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,
     EnableAuthentication,
@@ -30,7 +32,9 @@ from etcdpilot.model.steps.user_steps import (
     SetRootPassword,
     StartWithoutLogin,
     UserStep,
+    takes_access,
 )
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.state.clients import forget_clients, issued_clients
 from etcdpilot.state.records import LOGINS
@@ -44,6 +48,7 @@ from etcdpilot.state.users import (
     root_passwords,
     usable_password,
 )
+from etcdpilot.state.watches import OPEN_WATCHES
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -53,7 +58,46 @@ STILL_WORKS_SECONDS = 40.0  # Patroni asks etcd every 10 s
 TIMES = 10  # that the role root is taken back
 
 
-def change_users(step: UserStep, context: StepContext) -> Awaitable[None]:
+async def change_users(step: UserStep, context: StepContext) -> None:
+    """Carry out the step. If it takes access away, first record which members must restart."""
+    if takes_access(step, context.wanted.auth):
+        await record_open_watches(step, context)
+    await work_for(step, context)
+    if isinstance(step, DisableAuthentication):
+        context.state.write(OPEN_WATCHES, None)
+
+
+async def record_open_watches(step: UserStep, context: StepContext) -> None:
+    """Record the processes that the members have now, which may serve watches without access.
+
+    A cluster that this plan has created has had no clients yet.
+    """
+    steps = [each.step for each in context.planned]
+    place = steps.index(step)
+    is_recorded = place > 0 and takes_access(steps[place - 1], context.wanted.auth)
+    if is_recorded or not context.planned[0].relies_on.states:
+        return
+    names = sorted(context.before_step.voters)
+    marks = await asyncio.gather(*(process_mark(name, context) for name in names))
+    processes = tuple(zip(names, marks, strict=True))
+    context.state.write(OPEN_WATCHES, OpenWatches(context.clock.now(), processes))
+
+
+async def process_mark(name: str, context: StepContext) -> str:
+    """Return what tells a member's process from its next one, or an empty text if it is not known.
+
+    The host of a member that does not answer is not asked, because that may take long.
+    """
+    if context.before_step.state_of(name) is not MemberState.VOTING:
+        return ""
+    try:
+        host = await context.driver(name).inspect()
+    except HostFailed:
+        return ""
+    return platform_of(context.wanted).process_mark(host) if host.runs else ""
+
+
+def work_for(step: UserStep, context: StepContext) -> Awaitable[None]:
     match step:
         case SaveRole():
             return save_role(step, context)

@@ -47,6 +47,7 @@ def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
     from etcdpilot.state.paused import paused_programs
     from etcdpilot.state.restores import begun
     from etcdpilot.state.stopped_members import recorded_stops
+    from etcdpilot.state.watches import recorded_watches
 
     facts = operator(state)
     rollout = state.read(records.ROLLOUT)
@@ -68,6 +69,7 @@ def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
         clients=issued_clients(state),
         last_runs=tuple(sorted(state.read(records.LAST_RUNS).items())),
         has_root_password=bool(root_passwords(state)),
+        open_watches=recorded_watches(state),
         members_back_up=state.read(records.SCHEDULES).members,
         stops=recorded_stops(state),
         paused=paused_programs(state),

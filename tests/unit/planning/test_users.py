@@ -33,6 +33,7 @@ from etcdpilot.model.steps.user_steps import (
 )
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.converge.users import unknown_user_refusals, with_users
+from etcdpilot.planning.converge.watches import without_watch_restarts
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.doubles.simulation import LineCut
 from tests.support.states import writing
@@ -140,7 +141,7 @@ def carry_out(simulated: SimulatedCluster, steps: list[Step]) -> None:
 def steps_of(simulated: SimulatedCluster) -> list[Step]:
     found = simulated.plan()
     assert not found.refusals
-    return [each.step for each in found.steps]
+    return without_watch_restarts([each.step for each in found.steps])
 
 
 def test_all_users_exist_before_authentication_is_enabled() -> None:
@@ -198,15 +199,6 @@ def test_removing_a_user_or_role_names_the_programs_that_lose_access() -> None:
         "remove the user orders, which ends the access of shop on 10.0.2.1 and the certificate in /srv/shop",
         "remove the role audit, which was used by web",
     ]
-
-
-def test_the_plan_says_how_to_end_watches_of_programs_that_lose_access() -> None:
-    simulated = running(AUTH)
-    assert any("etcdpilot restart" in str(each) for each in simulated.plan().warnings)
-    carry_out(simulated, steps_of(simulated))
-    assert not any("etcdpilot restart" in str(each) for each in simulated.plan().warnings)
-    simulated.wanted = replace(simulated.wanted, auth=replace(AUTH, users=AUTH.users[:1]))
-    assert any("etcdpilot restart" in str(each) for each in simulated.plan().warnings)
 
 
 def test_users_from_a_restored_snapshot_are_corrected() -> None:

@@ -136,4 +136,13 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "Compare the keys that the client uses with the permissions of its roles: "
         "`etcdpilot ctl -- user get USER --detail`. If the number no longer grows, nothing is left to do.",
     ),
+    "AUTH-008": Explanation(
+        "Clients that have lost their access may still watch keys",
+        "etcd checks permissions only when a watch begins. Some members have not started since access was taken "
+        "away: the change was interrupted, or their restart would have cost the quorum.",
+        "A watch that was open before still receives all new values of its keys.",
+        "Run `etcdpilot apply` when all members are healthy. With one or two members, run `etcdpilot restart`, which "
+        "interrupts the cluster. If you know that no such client is connected, run `etcdpilot upkeep run --only "
+        "doctor` and `etcdpilot upkeep accept AUTH-008`.",
+    ),
 }

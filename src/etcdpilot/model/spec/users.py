@@ -11,6 +11,7 @@ from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.sentences import quoted
 
 ROOT = "root"  # the user and the role that may do everything; etcdpilot itself uses it
+OPEN_END = b"\0"  # as the end of a range: all keys from its beginning on
 UNKNOWN_PASSWORD = "(not created yet)"  # differs from what any program has in its settings
 
 
@@ -33,6 +34,19 @@ class Grant:
     @property
     def keys(self) -> tuple[str, str]:
         return self.key, self.end
+
+    def covers(self, other: "Grant") -> bool:
+        """Tell whether this grant permits all that the other one does."""
+        if self.access not in (Access.READWRITE, other.access):
+            return False
+        if not self.end:
+            return self.keys == other.keys
+        key, end, other_key, other_end = (
+            part.encode(errors="surrogateescape") for part in (*self.keys, *other.keys)
+        )
+        if end == OPEN_END:
+            return key <= other_key
+        return key <= other_key < end and other_end != OPEN_END and other_end <= end
 
     @property
     def where(self) -> str:
@@ -113,6 +127,8 @@ class AuthObservation:
     cluster was restored. `programs`: those that used each user after the last change.
 
     `unknown_passwords`: users that exist, and whose password this machine does not have. It stays.
+
+    `old_passwords`: those of `logins_due` that may have another password now.
     """
 
     enabled: bool = False
@@ -123,3 +139,4 @@ class AuthObservation:
     checked: bool = True
     known: bool = True
     unknown_passwords: tuple[str, ...] = ()
+    old_passwords: tuple[str, ...] = ()

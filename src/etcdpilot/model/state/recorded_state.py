@@ -12,6 +12,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.given import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.spec.users import UnusablePassword
 from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
@@ -164,6 +165,7 @@ class RecordedState:
     ] = ()  # the newest certificate of each client that was issued from here
     has_root_password: bool = False  # of etcd's user root
     unusable_passwords: tuple[UnusablePassword, ...] = ()
+    open_watches: OpenWatches | None = None  # of clients that have lost their access
     members_back_up: bool = False  # with timers on their hosts
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`

@@ -3,9 +3,11 @@
 They contain no passwords.
 """
 
+from dataclasses import field
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.spec.users import Grant, Login
+from etcdpilot.model.spec.users import AuthSpec, Grant, Login
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import (
     NO_EFFECT,
@@ -13,6 +15,7 @@ from etcdpilot.model.steps.step_facts import (
     Effects,
     KeepsMembership,
     OfMembers,
+    StepFacts,
     Trait,
 )
 
@@ -34,37 +37,41 @@ class SaveRole(KeepsMembership):
 
     @property
     def traits(self) -> Trait:
-        """Return the traits of an auth change, which takes access away if it revokes anything."""
-        return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
+        """Return the traits of an auth change, which takes access away if a user loses some."""
+        return OF_AUTH | (Trait.TAKES_ACCESS if self.ends else Trait.NONE)
 
     def __str__(self) -> str:
         parts = []
         if self.grants:
             parts.append(f"it may {listed(tuple(map(str, self.grants)))}")
         if self.revokes:
-            whose = f" (this affects {names(self.ends)})" if self.ends else ""
-            parts.append(f"it may no longer {listed(tuple(map(str, self.revokes)))}{whose}")
+            parts.append(f"it may no longer {listed(tuple(map(str, self.revokes)))}")
         what = f"{'create' if self.new else 'change'} the role {quoted(self.role)}"
-        return f"{what}: {'; '.join(parts)}" if parts else what
+        whose = f" (this affects {names(self.ends)})" if self.ends else ""
+        return f"{what}: {'; '.join(parts)}{whose}" if parts else what
 
 
 @dataclass(frozen=True, slots=True)
 class SaveUser(KeepsMembership):
-    """Create a user, or change its roles or its login. `login`: None if it stays."""
+    """Create a user, or change its roles or its login. `login`: None if it stays.
+
+    `ends_password`: a password that it may have now does not work afterwards.
+    """
 
     user: str
     new: bool
     login: Login | None
     grants: tuple[str, ...]
     revokes: tuple[str, ...]
+    ends_password: bool = field(default=False, compare=False)
 
     hosts = ()
     effects = NO_EFFECT
 
     @property
     def traits(self) -> Trait:
-        """Return the traits of an auth change, which takes access away if it revokes a role."""
-        return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
+        """Return the traits of an auth change, which takes access with a role or password."""
+        return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes or self.ends_password else Trait.NONE)
 
     def __str__(self) -> str:
         parts = []
@@ -111,9 +118,13 @@ class RemoveRole(KeepsMembership):
     role: str
     ends: tuple[str, ...]
 
-    traits = OF_AUTH | Trait.TAKES_ACCESS
     hosts = ()
     effects = NO_EFFECT
+
+    @property
+    def traits(self) -> Trait:
+        """Return the traits of an auth change, which takes access away if a user had the role."""
+        return OF_AUTH | (Trait.TAKES_ACCESS if self.ends else Trait.NONE)
 
     def __str__(self) -> str:
         what = f"remove the role {quoted(self.role)}"
@@ -210,3 +221,13 @@ UserStep = (
     | SetRootPassword
     | StartWithoutLogin
 )
+
+
+def takes_access(step: StepFacts, auth: AuthSpec | None) -> bool:
+    """Tell whether a client loses access by this step, if the cluster file has this `auth`.
+
+    While authentication is disabled, every client may do everything.
+    """
+    if Trait.FOLLOWS_AUTH in step.traits and not (auth and auth.enabled):
+        return False
+    return isinstance(step, UserStep) and Trait.TAKES_ACCESS in step.traits

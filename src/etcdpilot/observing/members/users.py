@@ -57,6 +57,17 @@ async def look_at_users(
         for name, password in passwords.items()
         if password is None and name in names and recorded.digests.get(name) != had_none
     )
+    due = tuple(
+        name
+        for name, password in passwords.items()
+        if name not in unknown
+        if password is None or recorded.digests.get(name) != digest_of(cluster_id, password)
+    )
+    old_passwords = []
+    for name in due:
+        may_have_one = name in names and recorded.digests.get(name) != had_none
+        if may_have_one and not (enabled and await is_accepted(name, passwords[name], client)):
+            old_passwords.append(name)
     return Known(
         AuthObservation(
             enabled,
@@ -65,18 +76,25 @@ async def look_at_users(
                 for name, permissions in zip(roles, of_roles, strict=True)
             ),
             tuple(zip(names, of_users, strict=True)),
-            logins_due=tuple(
-                name
-                for name, password in passwords.items()
-                if name not in unknown
-                if password is None or recorded.digests.get(name) != digest_of(cluster_id, password)
-            ),
+            logins_due=due,
             programs=tuple(recorded.programs.items()),
             checked=not recorded.checks.get("due"),
             known=bool(recorded.digests),
             unknown_passwords=unknown,
+            old_passwords=tuple(old_passwords),
         )
     )
+
+
+async def is_accepted(user: str, password: str | None, client: Auth) -> bool:
+    """Tell whether a login proves that the user has this password already."""
+    if not password:
+        return False
+    try:
+        await client.check_password(user, password)
+    except ClusterFailed:
+        return False
+    return True
 
 
 def grant_of(permission: Permission) -> Grant:

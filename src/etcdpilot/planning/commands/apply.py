@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import chain
 
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.member_refs import MemberRole, retired, role_of
@@ -67,13 +68,17 @@ from etcdpilot.planning.converge.returned import (
 )
 from etcdpilot.planning.converge.schedule import with_member_schedules
 from etcdpilot.planning.converge.users import user_refusals, user_warnings, with_users
+from etcdpilot.planning.converge.watches import watch_warnings, with_watches_ended
 
 
-def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
+def plan(
+    inputs: PlanningInput, waived: frozenset[str] = frozenset(), *, ends_watches: bool = False
+) -> Plan:
     """Plan all steps from the observed to the desired state.
 
     After an interruption, a new plan has the remaining steps. `waived` names the checks to skip:
-    REDUCED_REDUNDANCY, ABSENT or WHOLE.
+    REDUCED_REDUNDANCY, ABSENT or WHOLE. With `ends_watches`, it also has the restarts that an
+    earlier change has left open when it took access away.
     """
     without_steps = plan_of(inputs)
     if without_steps.refusals:  # for example, the hosts belong to another cluster
@@ -82,10 +87,12 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         from etcdpilot.planning.commands.kubeadm import upkeep_plan
 
         return upkeep_plan(inputs)
-    return converging_plan(inputs, waived)
+    return converging_plan(inputs, waived, ends_watches=ends_watches)
 
 
-def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
+def converging_plan(
+    inputs: PlanningInput, waived: frozenset[str], *, ends_watches: bool = False
+) -> Plan:
     """Plan a cluster whose members etcdpilot manages.
 
     The inputs are checked before any step is chosen, so the steps can rely on them. A plan may
@@ -105,7 +112,9 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
         return plan_of(inputs, refusals=(*unreachable, *new_system_refusals(inputs)))
     refusals = last_refusals(inputs, steps, waived)
     opt_outs = up.opt_outs_of_a_move(inputs)
-    planned = plan_of(inputs, steps, refusals, warnings(inputs, steps), without=opt_outs)
+    steps = with_watches_ended(inputs, steps, resumes=ends_watches, without=opt_outs)
+    cautions = chain(warnings(inputs, steps), watch_warnings(inputs, steps, resumes=ends_watches))
+    planned = plan_of(inputs, steps, refusals, cautions, without=opt_outs)
 
     if WHOLE in waived and inputs.has_formed and not planned.refusals:
         planned = before_other_removals(on_members, inputs) or planned

@@ -4,17 +4,14 @@ from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.files import Files
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.data import data_refusals
-from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.last_runs import missing_release_refusals, running_releases
+from etcdpilot.planning.checks.last_runs import missing_release_refusals
 from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.commands.up import starting_steps
 from etcdpilot.planning.converge.members import voting
-from etcdpilot.planning.converge.services import restarts_alone
+from etcdpilot.planning.converge.services import files_when_restarted, restarts_alone
 
 
 def restart_plan(inputs: PlanningInput, done: frozenset[str] = frozenset()) -> Plan:
@@ -36,21 +33,6 @@ def restart_plan(inputs: PlanningInput, done: frozenset[str] = frozenset()) -> P
         *data_refusals(inputs, formed=True),
     )
     return plan_of(inputs, steps, refusals)
-
-
-def files_when_restarted(inputs: PlanningInput) -> Files:
-    """The files of members that were adopted and get those of etcdpilot at their next restart. If
-    the cluster file names another release, they wait for `apply`, which has checks for that."""
-    wanted, hosts = inputs.wanted, inputs.observed.reachable
-    running = running_releases(inputs.observed)
-    found = {
-        name: inputs.files[name]
-        for name in wanted.names
-        if name in hosts
-        and is_as_found(wanted, hosts[name])
-        and running.get(name) == wanted.version
-    }
-    return all_changes(inputs, found)
 
 
 def learner_refusals(observed: Observation) -> Iterator[Refusal]:

@@ -5,6 +5,7 @@ etcdpilot for root (`rendering/stand_in.py`). The change passes through Raft lik
 data is replaced, and authentication stays enabled all the time.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
@@ -14,6 +15,7 @@ from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin
 from etcdpilot.planning.checks.data import crashing_members
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.converge.services import start_steps
+from etcdpilot.planning.converge.watches import watch_warnings, with_watches_ended
 
 ANYWAY = "interruption"
 WITHOUT_LOGIN: OptOuts = {
@@ -30,7 +32,9 @@ def root_password_plan(
     hosts, members = inputs.observed.reachable, inputs.observed.membership
     quorum, is_refused = members.quorum, is_refused or bool(inputs.observed.etcd.refusing)
     if quorum.holds and not is_refused:
-        return plan_of(inputs, [SetRootPassword()] if is_enabled else [], without=NOTHING_TO_DO)
+        if not is_enabled:
+            return plan_of(inputs, without=NOTHING_TO_DO)
+        return password_plan(inputs, SetRootPassword(), NOTHING_TO_DO)
     silent = (name for step in start_steps(inputs) for name in step.members)
     in_vain = crashing_members(inputs) if quorum.holds else set()
     stopped = tuple(name for name in silent if not hosts[name].runs and name not in in_vain)
@@ -42,15 +46,23 @@ def root_password_plan(
     running = sorted(name for name in working if name in hosts and hosts[name].runs)
     if not quorum.holds or not running:
         return plan_of(inputs, refusals=[no_member(inputs)], without=WITHOUT_LOGIN)
-    steps = [SetRootPassword(running[-1])]
+    step = SetRootPassword(running[-1])
     if quorum.tolerance > 0 or quorum.is_complete:
-        return plan_of(inputs, steps, without=WITHOUT_LOGIN)
-    return plan_of(
+        return password_plan(inputs, step, WITHOUT_LOGIN)
+    return password_plan(
         inputs,
-        steps,
+        step,
+        {**WITHOUT_LOGIN, "quorum": "The user accepts the interruption, or it is refused."},
         [] if ANYWAY in waived else [would_interrupt(inputs)],
-        without={**WITHOUT_LOGIN, "quorum": "The user accepts the interruption, or it is refused."},
     )
+
+
+def password_plan(
+    inputs: PlanningInput, step: SetRootPassword, without: OptOuts, refusals: Sequence[Refusal] = ()
+) -> Plan:
+    """Plan to set the password, and then to end the watches of whoever has the old one."""
+    steps = with_watches_ended(inputs, [step], without=without)
+    return plan_of(inputs, steps, refusals, watch_warnings(inputs, steps), without=without)
 
 
 def no_member(inputs: PlanningInput) -> Refusal:

@@ -32,7 +32,8 @@ from etcdpilot.planning.checks.data import (
     lost_data,
     once_others_run,
 )
-from etcdpilot.planning.checks.last_runs import last_run_of
+from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.last_runs import last_run_of, running_releases
 from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary
 from etcdpilot.platforms.registry import platform_of
@@ -194,6 +195,21 @@ def restarts_alone(
         else:
             is_change = platform_of(inputs.wanted).may_restart_changed(host)
             yield RestartMember(name, because=reasons[name], is_change=is_change)
+
+
+def files_when_restarted(inputs: PlanningInput) -> Files:
+    """The files of members that were adopted and get those of etcdpilot at their next restart. If
+    the cluster file names another release, they wait for `apply`, which has checks for that."""
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    running = running_releases(inputs.observed)
+    found = {
+        name: inputs.files[name]
+        for name in wanted.names
+        if name in hosts
+        and is_as_found(wanted, hosts[name])
+        and running.get(name) == wanted.version
+    }
+    return all_changes(inputs, found)
 
 
 def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:

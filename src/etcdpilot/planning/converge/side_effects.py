@@ -19,6 +19,7 @@ from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.last_runs import running_releases
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.users import user_warnings
+from etcdpilot.planning.converge.watches import watch_warnings, without_watch_restarts
 
 ACCESS = "`repair` changes no users or roles."
 
@@ -92,6 +93,8 @@ def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> 
     changes = list(filter(changes_access, steps))
     if not changes:
         return plan
+    obsolete = [*user_warnings(inputs, steps), *watch_warnings(inputs, steps)]
+    steps = without_watch_restarts(steps)
     kept = [each for each in steps if not changes_access(each)]
     later = steps[steps.index(changes[0]) :]
     is_needed = any(
@@ -106,7 +109,6 @@ def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> 
             facts={"topic": Topic.CONSENT.value},
         )
         return replace(plan, refusals=(refusal,))
-    obsolete = list(user_warnings(inputs, steps))
     warnings = (each for each in plan.warnings if each not in obsolete)
     as_planned = replace(inputs, observed=replace(inputs.observed, membership=plan.start))
     return replace(

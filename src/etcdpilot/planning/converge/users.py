@@ -38,6 +38,7 @@ from etcdpilot.model.steps.user_steps import (
     SaveRole,
     SaveUser,
     UserStep,
+    takes_access,
 )
 from etcdpilot.planning.converge.consumers import reachable
 from etcdpilot.planning.converge.encryption import needs_tls_migration
@@ -62,8 +63,9 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
     """Insert the steps for users, roles and authentication at safe places among the other steps.
 
     Roles and users are saved before the first consumer is updated, or before the first restart on
-    the way to http. Removals, and enabling authentication, come last. Nothing is added if the
-    cluster file has no `auth`, or etcd's users could not be read.
+    the way to http. Removals, and enabling authentication, come last. If no other step depends on
+    that order, access is taken away first, so that no failure of another step delays it. Nothing is
+    added if the cluster file has no `auth`, or etcd's users could not be read.
     """
     observed, auth = present(inputs), inputs.wanted.auth
     if observed is None or auth is None:
@@ -74,13 +76,17 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
     first += role_changes(auth, observed)
     last: list[Step] = []
     for step in user_changes(inputs, auth, observed):
-        if ends_password(step):
+        if switches_to_certificate(step):
             last.append(step)
         else:
             first.append(step)
     last += removals(inputs, auth, observed)
     if auth.enabled and not (observed.enabled and observed.checked):
         last.append(EnableAuthentication(tuple(each.title for each in inputs.wanted.consumers)))
+    is_independent = observed.enabled and observed.checked and not needs_tls_migration(inputs)
+    is_independent &= not any(isinstance(step, UpdateConsumer) for step in steps)
+    if is_independent and any(takes_access(step, auth) for step in (*first, *last)):
+        return (*first, *last, *steps)
     to_http = changes_to_http(inputs)  # from its first restart on, a certificate is no login
 
     def needs_users(step: Step) -> bool:
@@ -111,7 +117,10 @@ def role_changes(auth: AuthSpec, observed: AuthObservation) -> Iterator[UserStep
         # Another kind of access to the same keys replaces the one before.
         revokes = tuple(grant for grant in before.grants if grant.keys not in kept)
         if role.name not in existing or grants or revokes:
-            affected_users = users_with(role.name, observed) if revokes else ()
+            is_narrower = not all(
+                any(new.covers(old) for new in role.grants) for old in before.grants
+            )
+            affected_users = users_with(role.name, observed) if is_narrower else ()
             yield SaveRole(role.name, role.name not in existing, grants, revokes, affected_users)
 
 
@@ -127,10 +136,11 @@ def user_changes(
         new = user.name not in existing
         login = user.login if new or user.name in observed.logins_due else None
         if new or login or grants or revokes:
-            yield SaveUser(user.name, new, login, grants, revokes)
+            ends = user.name in observed.old_passwords
+            yield SaveUser(user.name, new, login, grants, revokes, ends_password=ends)
 
 
-def ends_password(step: SaveUser) -> bool:
+def switches_to_certificate(step: SaveUser) -> bool:
     """Tell whether this step only switches an existing user from a password to a certificate.
 
     Such a step comes last: clients keep the password until they have a certificate.
@@ -369,14 +379,6 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
         names = tuple(user.name for user in wanted.auth.users)
         who = f"the users {listed((ROOT, *names))}" if names else "the user root"
         yield f"From now on, only {who} can use the cluster. All other clients lose their access."
-    takes_access = any(Trait.TAKES_ACCESS in step.traits for step in steps)
-    if inputs.has_formed and wanted.auth.enabled and takes_access:
-        yield (
-            "Clients that lose their access still receive changes of the keys that they watch, because etcd "
-            "checks this only when a watch begins. To end these watches, run "
-            + Command("restart")
-            + " afterwards."
-        )
     if wanted.auth.enabled:
         yield from password_warnings(inputs, steps)
     stopping = any(

@@ -15,11 +15,12 @@ from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
 from etcdpilot.model.spec.users import operator_user
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.state.users import password_of
+from etcdpilot.state.watches import note_restarted
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
 from etcdpilot.workflows.change.planning_input import (
     look,
@@ -46,17 +47,18 @@ if TYPE_CHECKING:
 STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
 
 
-async def plan(context: ClusterContext, *, compares_inputs: bool = False) -> Plan:
+async def plan(context: ClusterContext, *, is_apply: bool = False) -> Plan:
     """Observe the cluster and plan `apply`. For a new cluster, choose its token first.
 
-    A plan needs only the passwords and certificates that its steps use. With `compares_inputs`,
-    the command is meant to roll out changes of these files, so a faulty one stops it.
+    Other commands use this plan too. They need only the passwords and certificates that their
+    steps use. `is_apply`: the command is meant to roll out changes of these files, so a faulty one
+    stops it. It also ends the watches that an earlier change has left open.
     """
     await settle_bootstrap(context)
     await include_returned_hosts(context)
     inputs = await look_at_whole_cluster(context)
-    full_plan = plan_from_inputs(context, inputs)
-    if compares_inputs:
+    full_plan = plan_from_inputs(context, inputs, ends_watches=is_apply)
+    if is_apply:
         full_plan = with_inputs_required(context, inputs, full_plan)
     if inputs.has_formed:
         return full_plan
@@ -159,6 +161,7 @@ async def apply(
             async for event in carry_out(agreed, executor, after_step, show):
                 if isinstance(event, Done):
                     context.done.append(event.step)
+                    note_restarted(context.state, hosts_with_trait([event.step], Trait.RESTARTS))
                 if isinstance(event, PlanBecameStale):
                     await roll_back_if_ended(event)
                     yield event
@@ -257,12 +260,16 @@ async def stop(context: ClusterContext) -> Plan:
     return stop_plan(inputs, because="it was requested")
 
 
-def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
+def plan_from_inputs(
+    context: ClusterContext, inputs: PlanningInput, *, ends_watches: bool = False
+) -> Plan:
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.planning.commands.apply import plan as apply_plan
 
-    full_plan = apply_plan(with_trusted_cas(context, inputs), context.waived)
+    full_plan = apply_plan(
+        with_trusted_cas(context, inputs), context.waived, ends_watches=ends_watches
+    )
     takes_snapshot = any(isinstance(each.step, SaveSnapshot) for each in full_plan.steps)
     is_new_release = not inputs.recorded.formed or takes_snapshot
     warnings = [str(each) for each in context.warnings if is_new_release or each.path != RELEASE]

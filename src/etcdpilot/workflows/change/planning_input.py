@@ -18,6 +18,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.schedules import apply_schedules_members
 from etcdpilot.state.users import unusable_passwords
+from etcdpilot.state.watches import OPEN_WATCHES
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
@@ -115,7 +116,16 @@ async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
     The token of a new cluster and the IDs of new members are kept in memory, until the user agrees.
     """
     inputs = await look_with_consumers(context, record_identity(context))
+    forget_ended_watches(context, inputs)
     return record_member_ids(context, await with_users_observed(context, inputs))
+
+
+def forget_ended_watches(context: ClusterContext, inputs: PlanningInput) -> None:
+    """Drop the members that have started since from the record, while their hosts show that."""
+    if inputs.recorded.open_watches is not None:
+        from etcdpilot.planning.converge.watches import open_watches
+
+        context.state.assume(OPEN_WATCHES, open_watches(inputs))
 
 
 async def look_with_consumers(context: ClusterContext, recorded: RecordedState) -> PlanningInput:

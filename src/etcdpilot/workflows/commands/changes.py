@@ -47,7 +47,7 @@ def apply(
     from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
 
     checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
-    plan = partial(operations.plan, compares_inputs=True)
+    plan = partial(operations.plan, is_apply=True)
     change = Change("apply", plan=plan, waived=checks, show_retention=with_retention_cut)
     if not new_password:
         return change

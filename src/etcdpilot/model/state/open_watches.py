@@ -1,0 +1,41 @@
+"""The members that may still serve watches to clients which have lost their access.
+
+etcd checks permissions only when a watch begins. So such a watch ends only with its member's
+process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import datetime
+
+from etcdpilot.libs.values import dataclass
+
+OPEN_WATCHES_CODE = "AUTH-008"
+
+
+@dataclass(frozen=True, slots=True)
+class OpenWatches:
+    """Says when access was last taken away, and which members have not started since.
+
+    `processes` has the mark of the process that each of them had then, or an empty text if that
+    could not be read.
+    """
+
+    since: datetime
+    processes: tuple[tuple[str, str], ...]
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        """Name the members that are not known to have started since."""
+        return tuple(name for name, _ in self.processes)
+
+    @property
+    def subject(self) -> str:
+        """Return what tells this problem from a later one, which nobody has accepted yet."""
+        return f"{self.since:%Y%m%dT%H%M%SZ}"
+
+    def without(self, started: Collection[str]) -> OpenWatches | None:
+        """Return what is left once these members have started again, or None if nothing is."""
+        left = tuple(each for each in self.processes if each[0] not in started)
+        return OpenWatches(self.since, left) if left else None
