@@ -1,6 +1,8 @@
 """What each drawn action means in the present state: a command line, an edit, or a fault."""
 
+import math
 import shlex
+from contextlib import contextmanager
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
@@ -9,6 +11,7 @@ from lab.generators.simulate.drawing import DAYS, FAULTS
 from lab.generators.simulate.endings import lost_hosts
 from lab.generators.simulate.site import AUTH, NAMES
 from lab.generators.simulate.variants import RELEASES
+from lab.generators.simulate.world.probes import FailedProbe
 
 DAY = 86400
 GARBAGE = 600 << 20
@@ -29,6 +32,10 @@ def prepare(user, action):
         return None
     if action.name in copy_faults.DRAFTS:
         copy_faults.draft(user, action.name.split()[1], action.pick)
+        return None
+    if action.name in copy_faults.ALL_DRAFTS:
+        if edit(user, action.name.split()[1], action.pick):
+            user.say("does not apply that")
         return None
     if action.name in learners.EVENTS:
         learners.EVENTS[action.name](user, action.pick)
@@ -280,6 +287,21 @@ def fault(user, name, pick):
             user.say(f"{days} days pass")
             world.pass_time(days * DAY)
     world.settle()
+
+
+@contextmanager
+def failing(user, probe, pick):
+    """Let a probe fail while the block runs: at one member or at all, a few times or always."""
+    member = one_of(user.members, pick)
+    address = "" if pick // 15 == 3 else member["host"]
+    times = one_of((1, 3, math.inf, math.inf), pick // 5)
+    user.say(f"{probe} fails at {member['name'] if address else 'all members'}, {times} times")
+    user.world.failed_probe = FailedProbe(probe, address, times)
+    try:
+        yield
+    finally:
+        user.world.failed_probe = None
+        user.say("the probe works again")
 
 
 def fault_meanwhile(user, name, step, pick):

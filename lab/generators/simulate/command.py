@@ -18,6 +18,7 @@ from lab.generators.simulate.protecting import protected
 from lab.generators.simulate.regrets import draw_regret
 from lab.generators.simulate.sequence import FAILED, live, shrink, story
 from lab.generators.simulate.site import open_site
+from lab.generators.simulate.unsettling import unsettled
 from lab.support.regret.judge import tally
 
 DEAD_END_RATE = 2 / 3000  # any loss fails
@@ -45,11 +46,18 @@ def asked():
     )
     parser.add_argument("--learner", action="store_true", help="somebody adds a learner by hand")
     parser.add_argument("--regret", action="store_true", help="a mistake, and the printed way back")
+    parser.add_argument(
+        "--settled", action="store_true", help="add no pending edits and no failed probes"
+    )
     return parser.parse_args()
 
 
 def draw_protected(draw, seed):
     return protected(draw(seed), seed)
+
+
+def draw_unsettled(draw, seed):
+    return unsettled(draw(seed), seed)
 
 
 def tools_for(draw):
@@ -119,6 +127,7 @@ def command(options):
     draw = draw_learner if options.learner else draw
     draw = draw_regret if options.regret else draw
     draw = partial(draw_protected, draw) if options.protected else draw
+    draw = draw if options.settled or options.regret else partial(draw_unsettled, draw)
     draw = operated.draw if options.operator else draw
     if options.runs == 1:
         text, ending = shrunk_story(draw, options.seed, shrinks=options.shrink > 0)

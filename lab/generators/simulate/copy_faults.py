@@ -13,6 +13,7 @@ FAULTS = (
     *("only roles", "only deletes"),
 )
 DRAFTS = tuple(f"draft {x}" for x in ("release", "option", "auth", "users", "retention"))
+ALL_DRAFTS = (*DRAFTS, "draft option", "draft tls", "draft members")
 OTHER_WRITES = 60  # then clients put keys again
 CATCH_UP_ENTRIES = 100  # that a member keeps in memory after a snapshot; etcd keeps 5,000
 

@@ -76,6 +76,7 @@ class Action:
     then: str = ""
     meanwhile: tuple[str, int] | None = None  # a fault, and the step after which it happens
     outdated: str = ""  # it is typed on a second machine, on which this is outdated
+    failed_probe: tuple[str, int] | None = None  # one of `PROBES`, and a pick: see `unsettling.py`
 
 
 @dataclass(frozen=True)
@@ -250,7 +251,8 @@ def simpler(sequence):
     if not sequence.hosts_return:
         yield replace(sequence, hosts_return=True)
     for place, action in enumerate(actions):
-        for name, value in (("killed_at", 0), ("then", ""), ("meanwhile", None), ("pick", 0)):
+        for name in ("killed_at", "then", "meanwhile", "failed_probe", "pick"):
+            value = getattr(Action(action.name), name)
             if getattr(action, name) != value:
                 easier = replace(action, **{name: value})
                 yield replace(sequence, actions=(*actions[:place], easier, *actions[place + 1 :]))

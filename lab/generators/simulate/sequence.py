@@ -3,6 +3,7 @@
 import re
 import traceback
 from collections import Counter
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -84,6 +85,11 @@ def act(user, action):
             there = partial(act, user, replace(action, outdated="", then=""))
             second_machine.act_there(user, action.outdated, there, catches_up=bool(action.then))
         return
+    if action.name == "repair" and action.failed_probe:
+        with actions.failing(user, *action.failed_probe):
+            result = user.type("repair --yes")
+        if result.code == 0:  # it may stop at what it could not read, but not be content with it
+            judge(user, result)
     if action.name == "repair":
         repair(user, killed_at=action.killed_at, answers=bool(action.then), pick=action.pick)
         return
@@ -106,9 +112,11 @@ def act(user, action):
             *[None] * (steps - 1),
             lambda: actions.fault_meanwhile(user, fault, steps, action.pick // 5),
         ]
-    result = user.type(command, action.killed_at)
+    with actions.failing(user, *action.failed_probe) if action.failed_probe else nullcontext():
+        result = user.type(command, action.killed_at)
     user.meanwhile = []
-    if result.code and action.then == "repeat":
+    # The advice for a failed probe is outdated once that works again.
+    if result.code and (action.then == "repeat" or (action.then and action.failed_probe)):
         user.type_literally(result.words)
     elif result.code > 0 and action.then == "advice":
         for words in followable(user, result)[:1]:

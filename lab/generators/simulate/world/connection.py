@@ -66,6 +66,8 @@ class MemoryConnection:
     def answer(self, method, request, metadata):
         if not self.is_ready:
             raise refusal("UNAVAILABLE", "Socket closed", prefix="")
+        if self.world.fails(self.process.machine, method.name):
+            raise refusal("DEADLINE_EXCEEDED", "Deadline Exceeded", prefix="")
         return EtcdApi(self.world, self.process, self.user, dict(metadata)).answer(method, request)
 
     @property

@@ -96,8 +96,12 @@ class MemoryHost:
     async def close(self):
         pass
 
+    def probe(self, probe):
+        if self.world.fails(self.machine, probe):
+            raise self.failed("Killed")
+
     async def run(self, doing, script, *arguments, **_):
-        await self.open()
+        self.probe(script)
         if script == EXAMINE:  # its files are not simulated, and of its log only a panic
             is_damaged = any(
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
@@ -187,6 +191,7 @@ class MemoryHost:
     # ---- looking ----
 
     async def look(self, question):
+        self.probe("look")
         machine = self.machine
         service = machine.services.get(question.unit) or Service()
         directory, release = machine.binaries(question.etcd)
@@ -234,6 +239,7 @@ class MemoryHost:
         )
 
     async def fetch(self, path, into):
+        self.probe("fetch")
         if path not in self.machine.files:
             raise FileNotFoundError(path)
         into(self.machine.read(path))

@@ -48,6 +48,7 @@ class World:
         self.kubernetes = None
         self.promises = Promises()
         self.next_writes = []  # what clients do in place of their next puts
+        self.failed_probe = None
         self.ledger = Ledger(self)
         self.controller = Controller()
 
@@ -60,6 +61,10 @@ class World:
         """Of the newest cluster; None without a quorum."""
         newest = self.promises.cluster_id
         return next((each for each in self.leaders if each.data.cluster_id == newest), None)
+
+    def fails(self, machine, probe):
+        """Tell whether this probe of a machine, or of its member, fails now."""
+        return self.failed_probe is not None and self.failed_probe.strikes(machine.address, probe)
 
     def number(self):
         self.numbers += 1
