@@ -14,7 +14,7 @@ from lab.support.local.commands import PATIENCE, Folder
 
 HERE = Path(__file__).parent
 PROJECT = HERE.parents[1]
-RELEASES = ["804df4f", "e9ccf877", "da6460ba", "26f8b04f", "e70a02a2", "b49064b66"]
+RELEASES = ["804df4f", "e9ccf877", "da6460ba", "26f8b04f", "e70a02a2", "b49064b66", "85df6a4c7"]
 FIRST, LATEST = RELEASES[0], RELEASES[-1]
 NO_HISTORY = "needs the git history with the released commits: git fetch --unshallow"
 

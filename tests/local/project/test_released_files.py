@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from cryptography import x509
 
+from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.state.sealed_copy import open_copy
 from etcdpilot.workflows.backup.prune import HAS_DELETED_KEYS
 from lab.support.extent import LONG
@@ -86,7 +87,7 @@ def test_the_way_back_that_a_release_has_printed_leads_to_its_kept_copy(folder, 
     unpack_regret(HERE / release / "regret", session)
     way_back = json.loads((folder.path / "way-back.json").read_text())
     (kept,) = json.loads(session.run("-o json backup list"))["kept_copies"]
-    assert kept["name"] in way_back["restore"]
+    assert {kept["name"], short_name(kept["name"])} & set(way_back["restore"])
     folder.run(*way_back["restore"], "--yes", "--yes-i-mean", "dev")
     assert session.run(f"kv get {LATE_KEY} --raw").strip() == LATE_VALUE
     assert keys_of(session) == KEYS
