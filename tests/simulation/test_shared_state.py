@@ -60,7 +60,8 @@ def test_the_advice_for_a_restore_of_another_machine_fetches_its_backup_again(be
     with user.site.editing() as document:  # so that it is not read in place
         document["backup"]["encrypt-to"] = document["state"]["encrypt-to"]
     must(user, "backup save")
-    assert user.type("restore latest", killed_at=22).code == KILLED  # recorded, not yet unpacked
+    assert user.type("restore latest", killed_at="stop etcd-0").code == KILLED
+    user.world.machines[user.members[0]["host"]].prepared.clear()
     sharing.another_machine(user.site)
     (fetching, *_) = followable(user, user.type("restore"))
     assert fetching[1].startswith("prod/2030")

@@ -38,6 +38,13 @@ def begun(state):
         return restores.begun(state)
 
 
+def starting(state):
+    """The restore that is recorded as started, and has not finished."""
+    with suppress(StateUnavailable):
+        restore = restores.unfinished(state)
+        return restore if restore and restore.started else None
+
+
 def rotation(state):
     with suppress(StateUnavailable):
         return state.rotation()

@@ -75,7 +75,8 @@ class Command(Controller):
     of its death, and its files are put back as they were then."""
 
     def __init__(self, stage, home, killed_at, between_steps):
-        """`killed_at`: the number of a moment, or the beginning of the last finished step."""
+        """`killed_at`: the number of a moment, the beginning of the last finished step, or a
+        function that tells whether the moment has come."""
         self.stage, self.home, self.killed_at, self.moments = stage, home, killed_at, 0
         self.screen, self.task = Screen(), None
         self.between_steps = between_steps
@@ -91,13 +92,14 @@ class Command(Controller):
             case {"event": "planned", "steps": steps}:
                 self.planned_steps = steps
             case {"event": "done", "number": number} if number <= self.planned_steps:
-                if not isinstance(self.killed_at, int):
+                if isinstance(self.killed_at, str):
                     self.has_passed_last_step |= document["title"].startswith(self.killed_at)
                 self.between_steps()
 
     def moment(self):
         self.moments += 1
         is_due = self.has_passed_last_step or self.moments == self.killed_at
+        is_due = is_due or (callable(self.killed_at) and self.killed_at())
         if is_due and not self.is_dead:
             self.is_dead = True
             self.last_files, self.last_text = folder.copy_of(self.home), self.screen.getvalue()

@@ -23,7 +23,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.model.units import size
 from etcdpilot.state.given_up import note_place
 from etcdpilot.state.records import KEPT_DATA, KeptData
-from etcdpilot.state.restores import note_kept
+from etcdpilot.state.restores import note_kept, note_moving
 
 
 def time_suffix(context: StepContext) -> str:
@@ -47,6 +47,7 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     )  # a first start must not wait for gRPC
 
     await note_if_returned(step.member, context)
+    note_moving(context.state)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
         context.kept_at[step] = kept

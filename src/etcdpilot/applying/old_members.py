@@ -184,7 +184,7 @@ def refuse_strays(names: set[str], restore: Restore, context: StepContext) -> No
                     for host in former_hosts
                     if host not in used
                 ),
-                Command.recorded(restore.verb).option("--lost", *restore.lost),
+                replace(Command.recorded(restore.verb), again=True).option("--lost", *restore.lost),
             ),
             code="REF-044",
         )

@@ -1,6 +1,7 @@
 """Carries out the steps of a restore: prepare the data, switch the cluster, activate, verify.
 
-The source and the new identity are recorded in the state directory before the first step.
+A restore is recorded as begun just before its first stop, and as started just before its first
+start. So no record ever says less than has happened.
 """
 
 import asyncio
@@ -65,20 +66,22 @@ from etcdpilot.observing.recorded_state import former_ids
 from etcdpilot.state.restores import (
     delete_copies,
     forget_former_since,
-    last_restore,
+    has_switched,
+    note_begun,
     note_former,
     note_kept,
     note_restore,
     note_revision,
     recovery_folder,
+    under_way,
 )
 
 PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small database
 
 
 def recorded_restore(context: StepContext) -> Restore:
-    """Return the restore that is recorded in the state. Raise Refused if there is none."""
-    restore = last_restore(context.state)
+    """Return the restore that is under way. Raise Refused if there is none."""
+    restore = under_way(context.state)
     if restore is None:
         raise Refused(
             "There is no interrupted restore to continue.",
@@ -172,6 +175,7 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     observed = await ask(context.connection)
     statuses = observed.answers if step.stopping else {}
     final_answers = await last_answers(statuses, restore.source, context)
+    restore = note_begun(context.state, restore)
     await stop_old_members(step.stopping, observed, restore, context)
     await require_gone(step.stopping, restore, context)
 
@@ -208,8 +212,8 @@ async def require_lost_members_down(
 def replace_identity(restore: Restore, old: Hosts, context: StepContext) -> None:
     """Record the old identity as a former one, and give the state that of the restored cluster.
 
-    The members in `old` have data from before. If some have the old identity, that is recorded too,
-    so that the restore can be cancelled.
+    The members in `old` have data from before. The restore can be cancelled only if some of them
+    have the old identity.
     """
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
@@ -226,6 +230,8 @@ def replace_identity(restore: Restore, old: Hosts, context: StepContext) -> None
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
+    if restore.replaced is not None and not restore.replaced.holders:
+        note_restore(context.state, replace(restore, replaced=None))
 
 
 async def stop_old_members(
@@ -268,7 +274,8 @@ async def cancel(step: CancelRestore, context: StepContext) -> None:
 
     The records of the switch are undone in reverse order.
     """
-    if old := recorded_restore(context).replaced:
+    restore = under_way(context.state)
+    if restore is not None and (old := restore.replaced):
         context.return_to_cluster(old)
         forget_former_since(context.state, old.cluster_id)
         context.connection.former_ids = former_ids(context.state)
@@ -295,24 +302,23 @@ async def disable(
 async def start_restored(step: StartMembers, context: StepContext) -> None:
     """Check a last time that the old cluster has ended, then start the restored members.
 
-    This is the point of no return.
+    This is the point of no return, and it is recorded first: a member that has started may
+    acknowledge writes, so no later run may unpack the snapshot again under its IDs. From then on
+    all other repairs are allowed, because one may be needed.
     """
     restore = recorded_restore(context)
+    if not has_switched(context.state, restore):  # a cancellation starts the old members
+        await start(step, context)
+        return
     hosts = await inspect_hosts(restore, context)
     require_none_returned(with_old_data(hosts, restore, context))
     await require_silence(restore, context)
     await require_no_newer_writes(hosts, restore, context)
-    if restore.source.old_logs is not None:
-        note_restore(context.state, restore.with_logs(None))
+    note_restore(context.state, restore.with_logs(None).moved_on())
     try:
-        try:
-            await start(step, context, hosts)
-        except ClusterFailed as failed:
-            await return_to_own_units(step.members, failed, context)
-    except (ClusterFailed, HostFailed):
-        # No member has old data any more, so all other repairs are safe, and one may be needed.
-        note_restore(context.state, recorded_restore(context).moved_on())
-        raise
+        await start(step, context, hosts)
+    except ClusterFailed as failed:
+        await return_to_own_units(step.members, failed, context)
 
 
 async def activate_data(step: ActivateRestoredData, context: StepContext) -> None:

@@ -33,6 +33,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import StartMembers
@@ -50,8 +51,11 @@ FOLLOWING = (
     STOPPED_FOR_MAINTENANCE,
 )
 ROTATION_DAYS = timedelta(days=3)
+NOT_CHECKED = "It has begun to start the members, but has not checked their data."
 # What and why. The other operations have findings of their own, or leave steps for `apply`.
 UNFINISHED = {
+    OperationKind.RESTORE: ("The restore is not finished.", NOT_CHECKED),
+    OperationKind.RECOVERY: ("The rebuild is not finished.", NOT_CHECKED),
     OperationKind.ROTATION: (
         "The CA rotation is not finished.",
         "The old CA may still be trusted.",
@@ -98,13 +102,14 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired and (verb := evidence.desired.restoring):
+        restores = (each.restore for each in evidence.desired.unfinished if each.restore)
         yield Finding.critical(
             "TOOL-001",
             CLUSTER,
             f"{mention(verb)} is not finished.",
-            "It has stopped the old cluster, and has not seen the new one start yet.",
+            "It has begun to stop the old cluster, and has not started the new one yet.",
             Ailment(AilmentKind.UNFINISHED, verb=verb).fix_in_steps(
-                "Unless it still runs, continue it"
+                "Unless it still runs, continue it", *map(way_to_cancel, restores)
             ),
         )
 
@@ -114,7 +119,7 @@ def unfinished_operations(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.desired is None or evidence.desired.is_changing:
         return
     for operation in evidence.desired.unfinished:
-        if operation.kind not in UNFINISHED:
+        if operation.kind not in UNFINISHED or (operation.restore and evidence.desired.restoring):
             continue
         what, why = UNFINISHED[operation.kind]
         severity, condition = Severity.WARNING, "To finish it:"

@@ -1,5 +1,6 @@
 """The volumes of a member in a pod. Each new start with other data gets a new claim, with the next
-generation in its name. No claim has an owner, and only `backup prune` deletes one."""
+generation in its name. No claim has an owner, and only `backup prune` deletes one that a member
+has used."""
 
 from __future__ import annotations
 

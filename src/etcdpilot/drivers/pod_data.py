@@ -146,10 +146,16 @@ class PodData(InNamespace, Driver):
         return sorted(filter(None, nodes))
 
     async def discard_restored_data(self) -> None:
+        """No member has used such a claim. The operator may delete none, so it sets them aside."""
         await self._require_lock()
         for claim in await self.claims.all():
-            if claim.state is pods.ClaimState.PREPARED:
+            if claim.state is not pods.ClaimState.PREPARED:
+                continue
+            if self.wanted.is_from_resource:
                 await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
+            else:
+                uid = claim.document["metadata"]["uid"]
+                await self.api.delete(CLAIM, self.namespace, claim.name, uid=uid)
 
     async def activate_data(self, mark: str) -> None:
         await self._require_lock()

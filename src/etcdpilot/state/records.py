@@ -22,7 +22,7 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import IssuedClient
-from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore
+from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore, Unpacked
 from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.state.places import RecordPlaces
@@ -290,6 +290,8 @@ FRESH_IMPORT = Note("fresh-import.json", str, "", if_damaged=None)
 FORMER_MACHINES = Note[MachineDocuments](
     "former-machines.json", MachineDocuments, (), if_damaged=None
 )
+# Until a restore begins to stop members, or its files are removed.
+UNPACKED = Note("unpacked.json", Unpacked, Unpacked(), if_damaged=None, tagged=True)
 # What a repair has given up, until its summary is printed.
 UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
     "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None

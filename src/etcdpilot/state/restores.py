@@ -1,4 +1,8 @@
-"""Records restores: an unfinished one, and the identities of the cluster before earlier ones."""
+"""Records restores: an unfinished one, and the identities of the cluster before earlier ones.
+
+Each record precedes its deed. A restore is an open operation from just before its first stop, and
+is marked as started just before its first start. Until the stop, only its files are noted.
+"""
 
 import hashlib
 import os
@@ -11,16 +15,59 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.restore_record import Former, Restore
+from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore, Unpacked
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.places import FETCHED, FETCHING, RECOVERY
-from etcdpilot.state.records import FORMER, GIVEN_UP, RESTORE, REVISION, HighestRevision, Identity
+from etcdpilot.state.records import (
+    FORMER,
+    GIVEN_UP,
+    RESTORE,
+    REVISION,
+    UNPACKED,
+    HighestRevision,
+    Identity,
+)
 
 
 def unfinished(state: StateFolder) -> Restore | None:
-    """Return the restore or recovery that was recorded but is not complete, or None."""
+    """Return the restore or recovery that has begun to stop members and is not complete, or None.
+
+    Earlier releases wrote the record before the first step. Such a record counts from the switch.
+    """
     operation = state.operation(OperationKind.RESTORE)
-    return operation.restore if operation else None
+    restore = operation.restore if operation else None
+    if restore is None or restore.replaced or has_ended_old_cluster(state, restore):
+        return restore
+    return None
+
+
+def begun(state: StateFolder) -> Restore | None:
+    """Return the restore that stands between the old cluster and the start of the new one, or None.
+
+    A recovery does so only from its switch on: until then, it is called off if the quorum returns.
+    """
+    restore = unfinished(state)
+    if restore is None or restore.started:
+        return None
+    return restore if restore.verb == "restore" or has_ended_old_cluster(state, restore) else None
+
+
+def has_ended_old_cluster(state: StateFolder, restore: Restore) -> bool:
+    """Tell whether the state has left the old identity, by this restore or an earlier attempt."""
+    identity, logs = state.identity(), restore.source.old_logs
+    if identity is not None and logs is not None and logs.cluster_id != identity.cluster_id:
+        return True
+    return has_switched(state, restore)
+
+
+def in_preparation(state: StateFolder) -> Restore | None:
+    """Return the restore that unpacks its snapshot, or was killed before its first stop."""
+    return state.read(UNPACKED).restore
+
+
+def under_way(state: StateFolder) -> Restore | None:
+    """Return the restore that the steps of a plan belong to, whether or not it has begun."""
+    return in_preparation(state) or unfinished(state)
 
 
 def last_restore(state: StateFolder) -> Restore | None:
@@ -28,20 +75,81 @@ def last_restore(state: StateFolder) -> Restore | None:
     return unfinished(state) or state.read(RESTORE)
 
 
+def note_planned(state: LockedState, restore: Restore) -> None:
+    """Note the restore whose steps follow. A new one leaves the record of another as it is."""
+    members, recorded = state.read(UNPACKED).members, unfinished(state)
+    if recorded is not None and recorded.token == restore.token:
+        forget_preparation(state)
+        note_restore(state, restore)
+    else:
+        state.note(UNPACKED, Unpacked(tuple(dict.fromkeys((*members, *restore.members))), restore))
+
+
+def note_begun(state: LockedState, restore: Restore) -> Restore:
+    """Record a restore as an open operation, before its first stop. Return it as recorded."""
+    identity = state.identity()
+    is_old = identity is not None and identity.formed and identity.token != restore.token
+    if identity is not None and is_old and restore.replaced is None:
+        old = ReplacedCluster(identity.token, identity.cluster_id, identity.member_ids)
+        restore = replace(restore, replaced=old)
+    state.open_operation(OpenOperation.of_restore(restore))
+    if noted := state.read(UNPACKED).members:
+        state.note(UNPACKED, Unpacked(tuple(x for x in noted if x not in restore.members)))
+    return restore
+
+
 def note_restore(state: LockedState, restore: Restore) -> None:
-    """Write a restore to the state: as an open operation, or, once it is done, as the last one."""
+    """Write how far a restore has got. Once it is done, it is kept as the last one."""
+    unpacked = state.read(UNPACKED)
     if restore.done:
         state.write(RESTORE, restore)
         state.close_operation(OperationKind.RESTORE)
+    elif unpacked.restore is not None and unpacked.restore.token == restore.token:
+        state.note(UNPACKED, replace(unpacked, restore=restore))
     else:
         state.open_operation(OpenOperation.of_restore(restore))
 
 
+def note_moving(state: LockedState) -> None:
+    """Record that the begun restore is about to rename old data. Without one, do nothing."""
+    restore = begun(state)
+    if restore is not None and not restore.moves_data:
+        note_restore(state, replace(restore, moves_data=True))
+
+
 def note_kept(state: LockedState, member: str, path: str) -> None:
-    """Record where the unfinished restore has put a member's old data. Without one, do nothing."""
-    restore = unfinished(state)
+    """Record where the restore under way has put a member's old data. Without one, do nothing."""
+    restore = under_way(state)
     if restore is not None:
         note_restore(state, replace(restore, kept=(*restore.kept, (member, path))))
+
+
+def forget_preparation(state: LockedState) -> None:
+    """Forget the restore that has stopped nothing. The members with its files stay noted."""
+    unpacked = state.read(UNPACKED)
+    if unpacked.restore is not None:
+        state.note(UNPACKED, Unpacked(unpacked.members))
+
+
+def forget_called_off(state: LockedState) -> None:
+    """Forget a recorded restore that binds nobody, because the old cluster has gone on since.
+
+    That is a recovery before its switch, or what an earlier release has recorded too early.
+    """
+    operation = state.operation(OperationKind.RESTORE)
+    restore = operation.restore if operation else None
+    if restore is None or restore.started or begun(state):
+        return
+    members = dict.fromkeys((*state.read(UNPACKED).members, *restore.members))
+    state.note(UNPACKED, Unpacked(tuple(members)))
+    forget_copies(state)
+    state.close_operation(OperationKind.RESTORE)
+
+
+def forget_copies(state: LockedState) -> None:
+    """Drop what a restore that has replaced nothing has copied, and has meant to give up."""
+    state.write(GIVEN_UP, tuple(copy for copy in state.read(GIVEN_UP) if copy.name))
+    delete_copies(state)
 
 
 def keep_fetched(state: StateFolder, fetched: Path, name: str = FETCHED) -> Path:
@@ -140,17 +248,3 @@ def recovery_folder(state: StateFolder) -> Path:
     folder = state.root / RECOVERY
     make_directory(folder)
     return folder
-
-
-def begun(state: StateFolder) -> Restore | None:
-    """Return the restore that has stopped the old cluster but not started the new one, or None.
-
-    An unfinished restore that has stopped nothing does not count: the old cluster may have gone on
-    for months. A recovery that begins again with newer data does, before it has switched again.
-    """
-    restore, identity = unfinished(state), state.identity()
-    if restore is None or restore.started or identity is None:
-        return None
-    logs = restore.source.old_logs
-    has_ended_old = logs is not None and logs.cluster_id != identity.cluster_id
-    return restore if identity.token == restore.token or has_ended_old else None

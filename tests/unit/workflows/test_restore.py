@@ -39,7 +39,13 @@ from etcdpilot.model.reports.survivors import (
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.model.state.restore_record import Programs, RestoreSource, can_bump, restore_flags
+from etcdpilot.model.state.restore_record import (
+    Programs,
+    ReplacedCluster,
+    RestoreSource,
+    can_bump,
+    restore_flags,
+)
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.steps.restore_steps import (
     KeepDeletedFiles,
@@ -74,6 +80,11 @@ def plain(names: str) -> ClusterSpec:
     scenario = Scenario()
     scenario.names = tuple(names)
     return scenario.wanted()
+
+
+def stopping(restore):
+    """Return the restore as it is recorded just before its first stop."""
+    return replace(restore, replaced=ReplacedCluster("old", "1", ()))
 
 
 def begun(names: str = "abc", *, built: bool = True) -> SimulatedCluster:
@@ -276,7 +287,7 @@ def test_a_restore_whose_last_check_failed_goes_on_after_a_member_got_another_ho
 
 def test_an_interrupted_restore_is_continued_from_the_new_place_of_its_file(tmp_path: Path) -> None:
     cluster, state = begun(), writing(tmp_path)
-    note_restore(state, restore_of(cluster))
+    note_restore(state, stopping(restore_of(cluster)))
     context: Any = SimpleNamespace(state=state, wanted=cluster.wanted)
     moved = replace(SOURCE, path="/new/s.db")
     found = settle(context, moved, RestoreOptions(keep_revisions=True))
@@ -416,7 +427,7 @@ def test_an_interrupted_restore_is_continued_without_the_members_that_were_lost(
     """The user does not have to name them again, and the lock does not need their hosts."""
     state = writing(tmp_path)
     assert with_interrupted_options(RestoreOptions(), state) == RestoreOptions()
-    note_restore(state, restore_of(begun(), "b", "c"))
+    note_restore(state, stopping(restore_of(begun(), "b", "c")))
     assert SnapshotRestore(None, with_interrupted_options(RestoreOptions(), state)).change.lost == {
         "b",
         "c",
@@ -431,9 +442,9 @@ def test_an_interrupted_restore_that_keeps_revisions_is_continued_without_naming
 ) -> None:
     """With another choice, a second restore would begin, which stops the members again."""
     state = writing(tmp_path)
-    note_restore(state, replace(restore_of(begun()), bump=0))
+    note_restore(state, stopping(replace(restore_of(begun()), bump=0)))
     assert with_interrupted_options(RestoreOptions(), state).keep_revisions
-    note_restore(state, replace(restore_of(begun()), bump=5))
+    note_restore(state, stopping(replace(restore_of(begun()), bump=5)))
     assert not with_interrupted_options(RestoreOptions(), state).keep_revisions
 
 

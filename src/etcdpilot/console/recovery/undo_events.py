@@ -22,7 +22,6 @@ from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.copies import UNREAD, DataCopy
 from etcdpilot.model.reports.kept_copies import KeptPlace, split_name
 from etcdpilot.model.reports.undo_events import EventKind, UndoEvent, corrections_of, events_of
-from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.restore_record import GivenUpCopy
@@ -149,8 +148,7 @@ def recorded_in(states: Sequence[StateFolder]) -> tuple[list[GivenUpCopy], list[
     pending: list[GivenUpCopy] = []
     for state in states:
         recorded += state.read(REPLACED_DATA)
-        begun = state.read(GIVEN_UP)
-        pending += [*as_events(begun), *(copy for copy in begun if not copy.name)]
+        pending += state.read(GIVEN_UP)
     return recorded, pending
 
 

@@ -31,7 +31,7 @@ from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState
 from etcdpilot.model.spec.resources import REQUEST, ResourceName
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import begun, unfinished
+from etcdpilot.state.restores import under_way, unfinished
 from etcdpilot.state.sealed_copy import is_for_age, private_key_for
 from etcdpilot.workflows.backup.restore import restoring
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
@@ -64,7 +64,7 @@ async def settle_first_start(
     source = start.get("from")
     if source in (None, "empty"):
         require_no_requested_restore(report, failures)
-    claims = [] if begun(state) else await earlier_claims(report)
+    claims = [] if unfinished(state) else await earlier_claims(report)
     if source is None or report.status.get("startedFrom") != source:
         require_chosen_volumes(report.name, claims, source)
     if source is None:
@@ -195,7 +195,7 @@ async def is_unbuilt(report: ResourceReport, state: StateFolder) -> bool:
     identity, is_ours = state.identity(), "startedFrom" in report.status
     if "clusterID" in report.status:
         return False
-    if begun(state):
+    if unfinished(state):
         return is_ours
     namespace, labels = report.name.namespace, f"{CLUSTER_LABEL}={report.name.name}"
     if identity is None or is_ours:
@@ -227,7 +227,7 @@ async def restore_first(
             private = (key if is_for_age(public) else private_key_for(public, key),)
             request = StateRequest(private, again, lambda _: False, lambda x: log(str(x)), words)
             (await find_site_state(cluster, request, None)).install()
-        if not unfinished(StateFolder(cluster.state)):
+        if not under_way(StateFolder(cluster.state)):
             has_cas = bool(StateFolder(cluster.state).authorities())
             report.write({"startedWithNewCAs": cluster.wanted.issues_certificates and not has_cas})
         before, snapshot = unfinished(StateFolder(cluster.state)), None

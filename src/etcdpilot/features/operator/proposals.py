@@ -58,7 +58,7 @@ from etcdpilot.model.spec.upkeep_policy import NEW_VOLUME, Action, AutomaticChan
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import begun, unfinished
+from etcdpilot.state.restores import begun, under_way, unfinished
 from etcdpilot.state.upkeep import drop_proposal
 from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
 from etcdpilot.workflows.backup.restore import SnapshotRestore
@@ -161,7 +161,7 @@ def is_under_way(approval: Approval, state: StateFolder, planned: Restore | None
     cluster, a restore with yet another identity would be a second one."""
     if planned is None:
         return approval.change is None and state.is_being_destroyed
-    before = unfinished(state)
+    before = under_way(state)
     if before is None or before.verb != planned.verb:
         return False
     if before.cluster_id == planned.cluster_id:

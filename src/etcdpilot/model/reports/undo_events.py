@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.kept_copies import short_name
+from etcdpilot.model.reports.kept_copies import kept_name, short_name
+from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
 
 ONE_CHANGE = timedelta(minutes=2)  # between the renames of one restore
@@ -92,6 +94,7 @@ def events_of(
     `pending` are the copies of an interrupted change, `kept` all that were found, and `present_id`
     is the ID of the cluster if that is known.
     """
+    pending = as_events(with_found_places(pending, kept))
     by_name: dict[str, list[GivenUpCopy]] = {}
     for copy in (each for each in (*recorded, *pending) if each.name):
         by_name.setdefault(copy.event, []).append(copy)
@@ -104,6 +107,25 @@ def events_of(
     others = [copy for copy in set_aside if not is_part_of_any(copy, events)]
     events += unrecorded_events(others, events, present_id)
     return sorted(events, key=lambda event: event.time, reverse=True)
+
+
+def with_found_places(
+    given_up: Iterable[GivenUpCopy], kept: Sequence[DataCopy]
+) -> list[GivenUpCopy]:
+    """Name the copies that were renamed right before a kill, so that their places are not recorded.
+
+    Each is the first of the `kept` copies of its member that was set aside after it was given up.
+    """
+    set_aside = sorted((x for x in kept if x.time and x.kept.is_set_aside), key=time_of)
+    placed = []
+    for copy in given_up:
+        if not copy.name and copy.noted_at:
+            since = copy.noted_at.replace(microsecond=0)
+            own = (x for x in set_aside if x.kept.member == copy.member and time_of(x) >= since)
+            if found := next(own, None):
+                copy = replace(copy, name=kept_name(copy.member, found.kept.path))
+        placed.append(copy)
+    return placed
 
 
 def recorded_event(

@@ -8,7 +8,8 @@ from dataclasses import replace
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.kept_copies import short_name
-from etcdpilot.model.state.restore_record import GivenUpCopy
+from etcdpilot.model.state.restore_record import GivenUpCopy, Restore
+from etcdpilot.model.steps.restore_steps import RESCUED
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +87,21 @@ def as_events(copies: Sequence[GivenUpCopy]) -> list[GivenUpCopy]:
         head = copy if copy in heads else next(filter(copy.shares_side, heads))
         named.append(replace(copy, event=short_name(head.name)))
     return named
+
+
+def can_be_cancelled(restore: Restore) -> bool:
+    """Tell whether the record of a restore shows an old cluster whose data is still in place."""
+    has_moved = restore.moves_data or any(not path.endswith(RESCUED) for _, path in restore.kept)
+    return restore.replaced is not None and not has_moved
+
+
+def way_to_cancel(restore: Restore) -> Remedy:
+    """Offer the way back from an interrupted restore: to cancel it, or else to undo it."""
+    if can_be_cancelled(restore):
+        return Remedy("To cancel it, and keep the old data:", Command("restore --cancel"))
+    if restore.replaced is not None and restore.verb == "restore":
+        return Remedy("To go back to the old data:", Command("undo"))
+    return Remedy()
 
 
 def by_restore(copy: GivenUpCopy, lost: Sequence[str] = ()) -> WayBack:

@@ -132,12 +132,12 @@ class ReplacedCluster:
     token: str
     cluster_id: str  # hex
     member_ids: tuple[tuple[str, str], ...]
-    holders: tuple[str, ...]  # the members that had its data when they were stopped
+    holders: tuple[str, ...] = ()  # the members that had its data when they were stopped
 
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """Records a restore before its first change, so that the next run can continue it."""
+    """Records a restore from just before its first stop, so that the next run can continue it."""
 
     verb: str  # what began it: `restore`, `recover quorum`
     source: RestoreSource
@@ -146,7 +146,8 @@ class Restore:
     member_ids: tuple[tuple[str, str], ...]  # of the members it begins with
     bump: int  # added to the revision; 0 to keep it
     lost: tuple[str, ...] = ()  # members whose machines were confirmed to be gone
-    started: bool = False  # every member has the new data, and has answered or failed to start
+    moves_data: bool = False  # from just before the first rename of old data
+    started: bool = False  # from just before the first start: the new data may have served clients
     done: bool = False
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
@@ -154,7 +155,7 @@ class Restore:
     missed_store: bool = False  # one could not be read, and may have more
     is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
     last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
-    replaced: ReplacedCluster | None = None  # from the switch until the start
+    replaced: ReplacedCluster | None = None  # from the first stop until the start
     uncompared: tuple[str, ...] = ()  # members whose keys could not be compared with the snapshot
 
     @property
@@ -194,6 +195,18 @@ class Restore:
         It can then no longer be cancelled.
         """
         return replace(self, started=True, done=done, replaced=None)
+
+
+@dataclass(frozen=True, slots=True)
+class Unpacked:
+    """Names the members beside whose data a restore that has stopped nothing may have left files.
+
+    `restore` is that restore. No command continues it. But one that is asked for the same snapshot
+    takes over its identity, so that the files need not be unpacked again.
+    """
+
+    members: tuple[str, ...] = ()
+    restore: Restore | None = None
 
 
 @dataclass(frozen=True, slots=True)

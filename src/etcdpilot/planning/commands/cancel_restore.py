@@ -13,6 +13,7 @@ from dataclasses import replace
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import Files
 from etcdpilot.model.state.operations import OpenOperation
@@ -37,6 +38,7 @@ def cancel_plan(inputs: PlanningInput, restore: Restore) -> Plan:
         remedy = Remedy(
             "Finish it. If that gives up writes, it ends with the commands that bring them back:",
             OpenOperation.of_restore(restore).command,
+            None if can_be_cancelled(restore) else way_to_cancel(restore),
         )
         what = f"The restore from {restore.source.name} cannot be cancelled."
         return plan_of(inputs, refusals=(Refusal(what, why, remedy, "REF-007"),), without=WITHOUT)

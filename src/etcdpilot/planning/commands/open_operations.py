@@ -8,9 +8,8 @@ from enum import Enum
 
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, mention
 from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.restore_record import Restore
-from etcdpilot.model.steps.restore_steps import RESCUED
 
 
 class Admission(Enum):
@@ -80,7 +79,7 @@ WHILE_IMPORTING |= dict.fromkeys(("state import", "state take-over"), (GO_ON, GO
 TABLE = {name: row + WHILE_IMPORTING.get(name, (REFUSE, REFUSE)) for name, row in TABLE.items()}
 
 # What to do if an operation cannot be finished. No exit merely deletes its record. A restore or a
-# recovery also stops refusing other repairs once its start has failed.
+# recovery also stops refusing other repairs once it starts its members.
 SECOND_EXITS = {
     OperationKind.FIRST_START: "abandon it, which renames all data: " + Command("destroy"),
     OperationKind.REPLACEMENT: "begin again: " + Command("member replace NAME HOST"),
@@ -101,14 +100,6 @@ SECOND_EXITS = {
 
 def second_exit(operation: OpenOperation) -> Advice:
     return "If it cannot be finished, " + SECOND_EXITS[operation.kind]
-
-
-def way_to_cancel(restore: Restore) -> Remedy:
-    """Offer to cancel a restore, unless its record shows that it has moved old data."""
-    has_moved = any(not path.endswith(RESCUED) for _, path in restore.kept)
-    if restore.replaced is None or has_moved:
-        return Remedy()
-    return Remedy("To cancel it, and keep the old data:", Command("restore --cancel"))
 
 
 def admissions(command: str) -> dict[OperationKind, Admission]:
@@ -133,7 +124,7 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
     if operation.restore is not None:
         return Refusal(
             f"The restore from {operation.restore.source.name} is not finished.",
-            "The old cluster was stopped, and the new one has not started yet.",
+            "It has begun to stop the old cluster, and has not started the new one yet.",
             Remedy(
                 "Continue it:",
                 operation.command,

@@ -83,6 +83,22 @@ def restore_plan(before: PlanningInput, restore: Restore) -> Plan:
     )
 
 
+def may_have_served(observed: Observation, restore: Restore) -> bool:
+    """Tell whether the members may have run with the restored data, whatever the record says.
+
+    That is ruled out while one still waits for its unpacked data, and nothing shows it while all
+    have their data and are stopped. A member without any has lost it, perhaps after it has served.
+    """
+    hosts = observed.reachable
+    placed = {name for name, host in hosts.items() if host.data.cluster_id == restore.cluster_id}
+    lacking = [hosts[name] for name in restore.members if name in hosts.keys() - placed]
+    if not placed or any(host.data.prepared for host in lacking):
+        return False
+    ids = dict(restore.member_ids)
+    has_newcomer = any(hosts[name].data.member_id != ids.get(name) for name in placed)
+    return bool(lacking) or has_newcomer or any(hosts[name].is_up for name in placed)
+
+
 def without_reused_hosts(inputs: PlanningInput) -> Observation:
     """Return the observation without former members' hosts on which another etcd runs now.
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.deleted_files import DEADLINE
 from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
+from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import V2_IS_MISSING
@@ -17,7 +18,6 @@ from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.v2_api import serving_v2
-from etcdpilot.planning.commands.open_operations import way_to_cancel
 from etcdpilot.planning.commands.restore_input import RestoreInput
 from etcdpilot.planning.converge.returned import returned_warnings
 from etcdpilot.platforms.registry import platform_of

@@ -7,12 +7,13 @@ from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.planning.commands.cancel_restore import cancel_plan
 from etcdpilot.planning.commands.recover_quorum import members_with_data
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import forget_restore, unfinished
+from etcdpilot.state.restores import forget_preparation, forget_restore, in_preparation
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
@@ -23,13 +24,19 @@ COMMAND = "restore --cancel"
 
 def cancelling(root: Path) -> Change:
     """Return the change. The restore stays on record until its end, so it can be repeated."""
-    restore = unfinished(StateFolder(root))
+    restore = cancellable(StateFolder(root))
     lost = frozenset(restore.lost if restore else ())
-    return Change(COMMAND, plan, lost=lost, goal=Goal.STOP, then=start_old_members)
+    return Change(COMMAND, plan, lost=lost, record=record, goal=Goal.STOP, then=start_old_members)
+
+
+def cancellable(state: StateFolder) -> Restore | None:
+    """Return the restore that is on record, or else one that was killed while it unpacked."""
+    operation = state.operation(OperationKind.RESTORE)
+    return operation.restore if operation else in_preparation(state)
 
 
 def interrupted(state: StateFolder) -> Restore:
-    restore = unfinished(state)
+    restore = cancellable(state)
     if restore is None:
         remedy = Remedy(
             "To undo a complete one, restore the copy that it has kept. To see those:",
@@ -43,6 +50,12 @@ async def plan(context: ClusterContext) -> Plan:
     restore = interrupted(context.state)
     recorded = planning_input.with_provided(context, remember(context.state, context.identity))
     return cancel_plan(await restore_plans.observe(context, recorded), restore)
+
+
+def record(context: LockedContext) -> None:
+    """Let the steps see the cancelled restore, and no other that was killed while it unpacked."""
+    if context.state.operation(OperationKind.RESTORE):
+        forget_preparation(context.state)
 
 
 async def start_old_members(context: LockedContext, outcome: ChangeOutcome) -> Change | None:

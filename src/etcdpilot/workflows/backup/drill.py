@@ -15,7 +15,7 @@ from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.restores import note_restore
+from etcdpilot.state.restores import note_planned
 from etcdpilot.state.store import LOCK
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.change import operations
@@ -79,7 +79,7 @@ async def restore_unasked(context: LockedContext, path: Path, name: str, terms: 
     plan = await restore_plans.plan(context, restore)
     if plan.refusals:
         raise plan.refusals[0].error
-    note_restore(context.state, restore)
+    note_planned(context.state, restore)
     async for _ in operations.apply(context, plan):
         pass
 

@@ -44,7 +44,7 @@ from etcdpilot.planning.commands.recover_quorum import (
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide, rivals_among
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
-from etcdpilot.state.restores import begun, note_restore, unfinished
+from etcdpilot.state.restores import begun, note_planned, unfinished
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.losses import (
     loss_by_recovery,
@@ -335,7 +335,7 @@ class QuorumRecovery:
         raise refusal.error
 
     def record(self, context: LockedContext) -> None:
-        """Record the recovery before its first step, and save the data of given-up histories."""
+        """Note the recovery before its first step, and save the data of given-up histories."""
         assert self.restore is not None
         self.needs_copies = True
         if self.collector is not None:
@@ -347,7 +347,7 @@ class QuorumRecovery:
             note_given_up(context.state, old_data, context.clock.now(), examined, used)
             keyring = Keyring.of(context.wanted, context.state)
             self.collector.save_given_up(keyring, context.wanted.name)
-        note_restore(context.state, self.restore)
+        note_planned(context.state, self.restore)
 
     def discard_copies(self) -> None:
         """Delete the copies of the members' data if the recovery was declined or called off."""

@@ -34,9 +34,10 @@ from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import (
     begun,
     has_switched,
+    in_preparation,
     keep_fetched,
     last_restore,
-    note_restore,
+    note_planned,
     unfinished,
 )
 from etcdpilot.state.store_patience import store_deadline
@@ -174,7 +175,7 @@ class SnapshotRestore:
         return replace(plan, refusals=(refusal,)) if refusal else plan
 
     def record(self, context: LockedContext) -> None:
-        """Record the restore before its first step, so that a later run can continue it.
+        """Note the restore before its first step. The step that stops members records it.
 
         A temporary snapshot is first kept in the state directory.
         """
@@ -185,7 +186,7 @@ class SnapshotRestore:
             self.source = replace(self.restore.source, path=str(kept))
             self.restore = replace(self.restore, source=self.source)
             self.snapshot = replace(file, fetched=False)
-        note_restore(context.state, self.restore)
+        note_planned(context.state, self.restore)
 
 
 async def backups_in_own_stores(context: ClusterContext, url: str) -> StoredBackups | None:
@@ -322,9 +323,10 @@ def interrupted_at(root: Path, moment: PastMoment | None) -> RestoreSource | Non
 
 
 def completed_restore(root: Path) -> Restore | None:
-    """Return the last restore or recovery, or None if there is none or it is unfinished."""
-    last = last_restore(StateFolder(root))
-    return last if last is not None and last.done else None
+    """Return the last restore or recovery, or None if there is none or it did not finish."""
+    state = StateFolder(root)
+    last = last_restore(state)
+    return last if last is not None and last.done and not in_preparation(state) else None
 
 
 def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:

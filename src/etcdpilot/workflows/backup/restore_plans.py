@@ -27,11 +27,10 @@ from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.restore_source import Terms, require_unchanged, verify_source
 from etcdpilot.observing.starts.failed_starts import damage_of
-from etcdpilot.planning.checks.data import moved_data
-from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.planning.commands.restore import may_have_served, restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
-from etcdpilot.state.restores import begun, has_switched, last_restore, unfinished
+from etcdpilot.state.restores import begun, has_switched, in_preparation, last_restore, unfinished
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
@@ -72,7 +71,7 @@ async def settle_above_all_revisions(
     is read again if its revision no longer fits: the cluster may have gone on, or have started with
     it under another identity.
     """
-    await assume_started_if_changed(context)
+    await notice_unrecorded_start(context)
     restore = settle(context, source, options)
     if source is not None and await is_beyond_repair(context, restore):
         return new_restore(context, source, options.verb, restore.lost)
@@ -122,31 +121,15 @@ async def is_beyond_repair(context: ClusterContext, restore: Restore) -> bool:
     return len(restore.members) - spoiled < majority(len(restore.members))
 
 
-async def assume_started_if_changed(context: ClusterContext) -> None:
-    """Treat the interrupted restore as started, if the restored cluster has changed since.
+async def notice_unrecorded_start(context: ClusterContext) -> None:
+    """Treat the interrupted restore as started, if its members may have served all the same.
 
-    It has if a disk shows a new member of it, or if it answers and its member list differs, a host
-    is unreachable or data has moved. Another machine may have finished the restore, with a copy of
-    these records, and then changed the members. Restoring those would undo writes, or stop the
-    cluster.
+    Somebody may have started them by hand, and earlier releases recorded the start only afterwards.
     """
     restore = begun(context.state)
-    if restore is None:
+    if restore is None or not has_switched(context.state, restore):
         return
-    inputs = await observe_cluster(context)
-    directories = [host.data for host in inputs.observed.reachable.values()]
-    on_disks = {data.member_id for data in directories if data.cluster_id == restore.cluster_id}
-    in_member_list = {as_hex(entry.id) for entry in inputs.entries.values()}
-    answering_clusters = {
-        as_hex(status.cluster_id) for status in inputs.observed.etcd.answers.values()
-    }
-    restored_ids = set(dict(restore.member_ids).values())
-    has_lost_host = bool(inputs.observed.unreachable.keys() & restore.members)
-    has_other_place = bool(moved_data(inputs.wanted, inputs.observed))
-    has_changed = in_member_list and (
-        in_member_list != restored_ids or has_lost_host or has_other_place
-    )
-    if any(on_disks - restored_ids) or (answering_clusters == {restore.cluster_id} and has_changed):
+    if may_have_served((await observe_cluster(context)).observed, restore):
         started = OpenOperation.of_restore(restore.moved_on())
         updated = (started if each.restore else each for each in context.state.operations())
         context.state.assume(OPERATIONS, tuple(updated))
@@ -166,17 +149,13 @@ def settle(
     """Return the interrupted restore if it can go on, and otherwise a new one with new IDs.
 
     It can if it has the same snapshot, lost members and peer URLs, and its first revision still
-    fits. Without a `source`, that of the interrupted restore is used. Raise SpecError if there is
-    none.
+    fits. On the same terms, the files that a killed restore has unpacked are used. Without a
+    `source`, that of the interrupted restore is used. Raise SpecError if there is none.
     """
     interrupted = unfinished(context.state)
     if source is None:
         if interrupted is None:
-            raise SpecError(
-                "The argument FILE is missing: which snapshot should be restored?",
-                why="There is no interrupted restore to continue.",
-                remedy=Remedy("To restore the newest backup:", Command("restore latest")),
-            )
+            raise nothing_to_continue(context.state)
         if interrupted.started:  # the cluster is in use again, and only the last check is left
             return with_remaining_members(interrupted, context.wanted, options.lost)
         source = replace(interrupted.source, bump=interrupted.bump)
@@ -185,11 +164,24 @@ def settle(
         lost = interrupted.lost
     require_known(context.wanted, lost)
     members = staying_members(context.wanted, lost)
-    if interrupted is not None and can_continue(context.state, interrupted, source, lost):
-        ids = identity_of(members, interrupted.token)
-        if ids == (interrupted.cluster_id, interrupted.member_ids):
-            return with_present_file(interrupted, source)
+    for earlier in (interrupted, in_preparation(context.state)):
+        if earlier is None or not can_continue(context.state, earlier, source, lost):
+            continue
+        if identity_of(members, earlier.token) == (earlier.cluster_id, earlier.member_ids):
+            return with_present_file(earlier, source)
     return new_restore(context, source, options.verb, lost)
+
+
+def nothing_to_continue(state: StateFolder) -> SpecError:
+    """Return the error for a `restore` that names no snapshot, and has none to go on with."""
+    why = "There is no interrupted restore to continue."
+    if in_preparation(state):
+        why = "The interrupted restore had stopped no member, so it is forgotten."
+    return SpecError(
+        "The argument FILE is missing: which snapshot should be restored?",
+        why=why,
+        remedy=Remedy("To restore the newest backup:", Command("restore latest")),
+    )
 
 
 def with_remaining_members(restore: Restore, wanted: ClusterSpec, lost: tuple[str, ...]) -> Restore:
@@ -243,7 +235,11 @@ def new_restore(
     if interrupted is None:
         return new
     return replace(
-        new, kept=interrupted.kept, v2_before=interrupted.v2_before, replaced=interrupted.replaced
+        new,
+        kept=interrupted.kept,
+        v2_before=interrupted.v2_before,
+        replaced=interrupted.replaced,
+        moves_data=interrupted.moves_data and not interrupted.started,
     )
 
 

@@ -39,7 +39,7 @@ from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
-from etcdpilot.state.restores import has_switched, unfinished
+from etcdpilot.state.restores import has_switched, under_way
 from etcdpilot.workflows.change.applied_retention import agreed_settings, note_retention
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
 
@@ -126,7 +126,7 @@ class StageGenerations:
         if wanted.backup is None or not wanted.backup.recovery_key or state.command == "destroy":
             return
         with suppress(SpecError):  # `down` works with a damaged record
-            restore = unfinished(state)
+            restore = under_way(state)
             if restore and restore.is_elsewhere and not has_switched(state, restore):
                 return  # a clone's copy would have the original's ID, and outrank its copies
             can_be_cancelled = restore and restore.replaced and has_switched(state, restore)

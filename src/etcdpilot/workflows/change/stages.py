@@ -20,6 +20,7 @@ from etcdpilot.state.restores import last_restore
 from etcdpilot.state.stopped_members import forget_stops
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.abandoned_restores import leaving_nothing_unpacked
 from etcdpilot.workflows.change.cluster_lock import write_pending_records
 from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
 from etcdpilot.workflows.change.final_checks import final_status
@@ -40,7 +41,10 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
     generations = await check_generations(stage, file)
 
     after_agreement = partial(write_agreed, context, file)
-    async with ending_with_way_back(context, stage.change, stage.dialog):
+    async with (
+        leaving_nothing_unpacked(context, stage.change.command),
+        ending_with_way_back(context, stage.change, stage.dialog),
+    ):
         first, last = await follow_plans(stage, after_agreement, generations, edits=file.differs)
     steps_done = len(context.done)
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.way_back import by_repair, by_restore, sides_to_go_back_to
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
-from etcdpilot.state.given_up import close_given_up, note_given_up, note_place
+from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun, last_restore
 from etcdpilot.workflows.change.interface import Change, Dialog, Origin
@@ -63,20 +63,14 @@ async def ending_with_way_back(
 
 async def find_unrecorded_places(context: LockedContext) -> None:
     """Find and record where given-up data lies, if a command was killed right after its rename."""
+    from etcdpilot.model.reports.undo_events import with_found_places
     from etcdpilot.workflows.context.kept_copies import kept_copies
 
-    unplaced = {
-        given_up.member: given_up.noted_at
-        for given_up in context.state.read(GIVEN_UP)
-        if not given_up.name
-    }
-    if not unplaced:
+    given_up = context.state.read(GIVEN_UP)
+    if all(copy.name for copy in given_up):
         return
     kept = await kept_copies(context, reads_volumes=False, silent=still_lost(context))
-    for copy in reversed(kept.newest_first()):  # the first after that moment
-        noted_at = unplaced.get(copy.kept.member)
-        if noted_at and copy.time and copy.time >= noted_at.replace(microsecond=0):
-            note_place(context.state, copy.kept.member, copy.kept.path)
+    context.state.write(GIVEN_UP, tuple(with_found_places(given_up, kept.newest_first())))
 
 
 def show_way_back(context: LockedContext, dialog: Dialog) -> None:

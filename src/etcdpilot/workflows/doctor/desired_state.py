@@ -43,6 +43,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     is_changing = (run is not None and run.running) or context.state.store.holder() is not None
     restore, problem = begun(context.state), context.state.store.problem()
     binding = list(binding_operations(context.state, inputs.observed.membership))
+    started = [x for x in context.state.operations() if x.restore and x.restore.started]
     destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
     moving_in = [each for each in binding if each.kind is OperationKind.MOVE_IN]
     refusals = operation_refusals("apply", context.wanted.name, destroying or moving_in)
@@ -56,7 +57,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         exists=inputs.has_formed,
         being_destroyed=bool(destroying),
         restoring=restore.verb if restore else "",
-        unfinished=tuple(binding),
+        unfinished=(*binding, *started),
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(missing_or_old_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),

@@ -10,6 +10,7 @@ from etcdpilot.model.repair_picture import HostState, MemberPicture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -77,6 +78,8 @@ async def open_and_find_step(
             step = await own_next_step(platform, run)
             if step is None:  # a change was killed in its last step
                 report.given_up += [copy for copy in context.state.read(GIVEN_UP) if copy.name]
+                if not run.dry_run:
+                    await clear_up_after_restore(platform.context, "repair")
             return platform, step
 
 

@@ -36,8 +36,10 @@ from etcdpilot.model.units import plural
 from etcdpilot.planning.commands.maintenance import WEEKLY, due_tasks, intervals
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
+from etcdpilot.state.records import UNPACKED
 from etcdpilot.state.schedules import note_scheduled_run, note_scheduled_start
 from etcdpilot.state.upkeep import TASKS, only_run
+from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.outdated_copies import is_tracked
 from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -302,6 +304,14 @@ def trim_logs(cluster: MaintainedCluster) -> None:
                 trim_log(Path(log))
 
 
+async def remove_unpacked_files(cluster: MaintainedCluster) -> None:
+    """Remove what a killed restore has left beside the members' data."""
+    if cluster.state.read(UNPACKED).members and not cluster.wanted.is_from_resource:
+        with suppress(EtcdpilotError):
+            async with cluster.opened() as context:
+                await clear_up_after_restore(context, "upkeep run")
+
+
 async def run_alone(
     cluster: MaintainedCluster,
     only: frozenset[Task],
@@ -319,6 +329,7 @@ async def run_alone(
             trim_logs(cluster)
             if scheduled:
                 note_scheduled_start(state)
+            await remove_unpacked_files(cluster)
             await run(cluster, only, show)
             if scheduled:
                 note_scheduled_run(state)

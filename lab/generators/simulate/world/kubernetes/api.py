@@ -5,6 +5,7 @@ from contextlib import closing, contextmanager
 
 from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
 from etcdpilot.kube.interface import ExecOutcome
+from etcdpilot.model.spec.pods import DATA_LABEL
 from lab.generators.simulate.world.disk import READING, WRITING
 from lab.generators.simulate.world.host import NotSimulated, restored_data
 from lab.generators.simulate.world.kubernetes.admission import admit_claim, forbidden, why_refused
@@ -107,9 +108,11 @@ class MemoryKube:
             return copied(objects.replace(merged(found, change)))
 
     async def delete(self, kind, namespace, name, *, uid="", version="", force=False):
-        if self.kubernetes.objects.get(kind.name, name, namespace) is None:
+        if (present := self.kubernetes.objects.get(kind.name, name, namespace)) is None:
             return False
-        if kind.name == "PersistentVolumeClaim" and not self.world.promises.may_prune:
+        is_unpacked = present["metadata"].get("labels", {}).get(DATA_LABEL) == "prepared"
+        may_delete = self.world.promises.may_prune or is_unpacked  # no member has had that
+        if kind.name == "PersistentVolumeClaim" and not may_delete:
             self.world.promises.broken.append("A command has deleted a volume.")
         with self.changing("delete", kind.name, name, stops=True) as objects:
             found = objects.require(
