@@ -320,12 +320,7 @@ def bring_back(user, machines):
 def is_past_the_last_look(user):
     """The only time at which a recovery may drop the writes of a host that returns: the restored
     data is in place, and it has recorded that the new members may have started."""
-    restore = sharing.begun(StateFolder(user.site.state))
-    if restore is None or restore.source.old_logs is not None:
-        return False
-    machines = user.world.machines.values()
-    placed = (data for each in machines for data in each.data.values() if data)
-    return any(f"{data.cluster_id:x}" == restore.cluster_id for data in placed)
+    return sharing.starting(StateFolder(user.site.state)) is not None
 
 
 def end_faults(user, *, hosts_return):
