@@ -13,6 +13,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.etcd.agreement import ComparedVoters
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlannedStep
@@ -38,7 +39,6 @@ from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity
 
 if TYPE_CHECKING:
     from etcdpilot.backups.save import Saved
-    from etcdpilot.observing.members.digests import Digests
 
 NOW_SECONDS = 0.05
 
@@ -76,7 +76,7 @@ class StepContext:
     planned: tuple[PlannedStep, ...] = ()
     compacted: set[str] = field(default_factory=set)  # members that have finished a compaction
     save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
-    digests: Digests | None = None  # of the voters, from that time
+    compared: ComparedVoters = field(default_factory=ComparedVoters)  # by the gate, or meanwhile
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 

@@ -177,7 +177,8 @@ class StepExecutor(StepContext):
                 disable_rollback(self)
             case RemoveMember():
                 self.forget_member(plain_name(step.member))
-        await self.work_for(step)
+        async with late_comparison.comparing_meanwhile(step, self):
+            await self.work_for(step)
 
     def work_for(self, step: Step) -> Awaitable[None]:  # noqa: C901 - one case for each
         """Return the coroutine that carries out this kind of step."""

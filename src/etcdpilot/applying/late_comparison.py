@@ -1,6 +1,9 @@
-"""Compares the keys of the voters while a learner fills, and removes the learner if they differ.
+"""Lets a learner vote only if the voters are known to have the same keys.
 
-`workflows/change/late_comparison.py` says when a plan does that.
+Every promotion asks `model/etcd/agreement.py`. The digests come from the gate, or are read while
+the learner fills (`workflows/change/late_comparison.py` says when). If they do not settle the
+question, or an earlier plan has added the learner, nobody knows whom it has copied. Then its own
+keys are compared with those of the voters.
 """
 
 from __future__ import annotations
@@ -8,82 +11,168 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.members import entry_of, promote, remove
+from etcdpilot.applying.members import PATIENCE, entry_of, promote, remove
+from etcdpilot.applying.waits import time_for_data
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import VotersDiffer
-from etcdpilot.model.etcd.comparison import Effort, differences
-from etcdpilot.model.knowledge import Unknown, known_values
-from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember, voters_to_compare
-from etcdpilot.observing.members.digests import AnsweringMember, Digests, digests_of
-from etcdpilot.observing.members.member_status import ask_only
+from etcdpilot.model.errors import ClusterFailed, VotersDiffer
+from etcdpilot.model.etcd.agreement import unread_refusal
+from etcdpilot.model.etcd.comparison import Difference, Digests
+from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
+from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
+from etcdpilot.observing.clock import until
+from etcdpilot.observing.members.voter_keys import AskedMembers, ask_members
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.model.steps.steps import Step
+
+COMPARING = "comparing the keys of the members"
 
 
 @asynccontextmanager
-async def comparing_meanwhile(context: StepContext) -> AsyncIterator[None]:
-    """Compare the voters during the block and until that is done, if a promotion waits for it."""
-    voters = voters_to_compare(each.step for each in context.planned)
-    if not voters:
+async def comparing_meanwhile(step: Step, context: StepContext) -> AsyncIterator[None]:
+    """Compare the voters during a step and until that is done, if it starts a new learner."""
+    if not step.traits & (Trait.STARTS | Trait.RESTARTS):
         yield
         return
-    comparing = asyncio.create_task(read_digests(voters, context))
+    context.compared = context.compared.without(step.hosts)
+    promotions = (each for each in steps_after(step, context) if isinstance(each, PromoteLearner))
+    promotion = next((each for each in promotions if each.member in step.hosts), None)
+    if promotion is None or not is_added_by_plan(promotion.member, context):
+        yield
+        return
+    comparing = asyncio.create_task(compare_voters(promotion, context))
     try:
         yield
-        context.show_wait("comparing the keys of the members")
-        context.digests = await comparing
+        if not comparing.done():
+            context.show_wait(COMPARING)
+        await comparing
     finally:
         await cancel_all(comparing)
 
 
-async def read_digests(voters: tuple[str, ...], context: StepContext) -> Digests:
-    """Return a digest of each voter's keys. A snapshot that is due serves for its member."""
-    connection = context.connection
-    statuses = (await ask_only(connection, voters)).answers  # a later snapshot has their revision
-    saved = await context.save_snapshot() if context.save_snapshot else None
-    files = {}
-    if saved and not saved.manifest.encryption:
-        files[saved.manifest.member] = Path(saved.where)
-    members = {}
-    for name in (each for each in voters if each in statuses):
-        client = connection.client().at(connection.endpoints[name])
-        members[name] = AnsweringMember(client, statuses[name], files.get(name))
-    silent: Digests = dict.fromkeys(voters, Unknown("it does not answer"))
-    return silent | await digests_of(members, Effort.COMPLETE) if len(members) > 1 else silent
+async def compare_voters(promotion: PromoteLearner, context: StepContext) -> None:
+    """Read the digests of the voters, unless the gate has read all that this promotion needs."""
+    asked = await members_at(promotion, context)
+    if not asked.voters.are_settled_by(context.compared.digests):
+        context.compared = replace(context.compared, digests=await read_digests(asked, context))
 
 
 async def promote_if_equal(step: PromoteLearner, context: StepContext) -> None:
-    """Promote a learner, after the comparison of the voters if the step asks for one."""
-    if step.if_equal:
-        await require_equal_voters(step, context)
+    """Promote a learner if the voters have the same keys.
+
+    Raises Refused if that is not known. The learner then stays, so that a later run goes on.
+    """
+    asked, digests = await members_at(step, context), context.compared.digests
+    if not (is_added_by_plan(step.member, context) and asked.voters.are_settled_by(digests)):
+        asked = await with_learner(step, asked, context)
+        context.show_wait(COMPARING)
+        digests = await read_digests(asked, context)
+    if difference := asked.voters.difference(digests):
+        await remove_learner(step.member, context)
+        raise voters_differ(step.member, difference)
+    if unread := asked.voters.unread(digests):
+        what = f"{step.member} stays a learner, because the members could not be compared."
+        raise unread_refusal(what, unread, asked.voters).error
     await promote(step, context)
 
 
-async def require_equal_voters(step: PromoteLearner, context: StepContext) -> None:
-    """Remove the learner and raise VotersDiffer, if the voters have different keys.
+async def members_at(promotion: PromoteLearner, context: StepContext) -> AskedMembers:
+    """Ask the members, and note which voters do not stay after this promotion."""
+    asked = await ask_members(context.connection, context.wanted.roster)
+    removed = affected(steps_after(promotion, context), DataEffect.REMOVES)
+    leaving = context.compared.outvoted.union(removed)
+    return replace(asked, voters=replace(asked.voters, leaving=leaving))
 
-    It has copied the leader, which may be the wrong one. Its copy stays on its disk. So the next
-    plan of a repair would give up data, and compares the voters before it does anything. Other
-    commands end here.
+
+async def with_learner(
+    step: PromoteLearner, asked: AskedMembers, context: StepContext
+) -> AskedMembers:
+    """Wait until the learner has the writes that the voters have now, and add it to the comparison.
+
+    Members are compared at the lowest of their revisions, so one that lags would hide writes.
     """
-    digests = context.digests or await read_digests(step.if_equal, context)
-    for difference in differences(known_values(digests.items())):
-        entry = await entry_of(step.member, context)
-        if entry is not None and entry.is_learner:
-            context.tell(f"! {step.member} is removed again: the others have different keys.")
-            await remove(RemoveMember(step.member, as_hex(entry.id), ""), context)
-            await context.driver(step.member).stop()  # or it would seem to block its own port
-        raise VotersDiffer(
-            f"{step.member} was not promoted, because the members have different keys.",
-            why=f"{difference.culprits}; {difference.text}.",
-            remedy=Remedy("To choose whose data to keep:", Command("repair")),
+    revision = min(
+        (asked.members[name].status.revision for name in asked.voters.answering), default=0
+    )
+
+    async def has_caught_up() -> str:
+        """Return an empty text if the learner has that revision, or else why it must wait."""
+        nonlocal asked
+        learner = asked.members.get(step.member)
+        if learner is not None and learner.status.revision >= revision:
+            return ""
+        asked = await members_at(step, context)
+        if learner is None:
+            return "it does not answer"
+        return f"it is at revision {learner.status.revision} of {revision}"
+
+    def too_late(why: str) -> ClusterFailed:
+        """Build the error for a learner that has not caught up in time."""
+        return ClusterFailed(
+            f"{step.member} could not be promoted.",
+            why=f"{why}.",
+            remedy="It stays a learner, which is safe. Check its log, then run this again.",
         )
-    for name, digest in digests.items():
-        if isinstance(digest, Unknown):
-            context.problems.append(f"the keys of {name} were not compared: {digest.why}")
+
+    more = partial(time_for_data, context)
+    show = context.showing(f"waiting until {step.member} has caught up: {{}}")
+    await until(has_caught_up, context.clock, PATIENCE, late=too_late, more=more, show=show)
+    if step.member in asked.voters.answering:  # somebody else has promoted it
+        return asked
+    return replace(asked, voters=replace(asked.voters, learner=step.member))
+
+
+async def read_digests(asked: AskedMembers, context: StepContext) -> Digests:
+    """Return a digest of each member's keys. A snapshot that is due serves for its member.
+
+    It is saved after the members were asked, so that it has their revision.
+    """
+    saved = await context.save_snapshot() if context.save_snapshot else None
+    if saved and not saved.manifest.encryption:
+        asked = asked.with_snapshot(saved.manifest.member, Path(saved.where))
+    return await asked.digests()
+
+
+async def remove_learner(name: str, context: StepContext) -> None:
+    """Remove a learner, because it has copied the leader, which may be the wrong one.
+
+    Its copy stays on its disk. So the next plan of a repair would give up data, and compares the
+    voters before it does anything. Other commands end here.
+    """
+    entry = await entry_of(name, context)
+    if entry is None or not entry.is_learner:
+        return
+    context.tell(f"! {name} is removed again: the members have different keys.")
+    await remove(RemoveMember(name, as_hex(entry.id), ""), context)
+    if context.wanted.has_hosts:
+        await context.driver(name).stop()  # or it would seem to block its own port
+
+
+def voters_differ(name: str, difference: Difference) -> VotersDiffer:
+    """Build the error for a learner that was not promoted beside members with different keys."""
+    return VotersDiffer(
+        f"{name} was not promoted, because the members have different keys.",
+        why=f"{difference.culprits}; {difference.text}.",
+        remedy=Remedy("To choose whose data to keep:", Command("repair")),
+    )
+
+
+def is_added_by_plan(name: str, context: StepContext) -> bool:
+    """Tell whether the present plan adds this learner, so that it has copied the present voters."""
+    steps = (planned.step for planned in context.planned)
+    return any(isinstance(step, AddLearner) and step.member == name for step in steps)
+
+
+def steps_after(step: Step, context: StepContext) -> list[Step]:
+    """Return the steps that follow this one in the present plan."""
+    steps = [planned.step for planned in context.planned]
+    position = next(number for number, each in enumerate(steps, 1) if each is step)
+    return steps[position:]

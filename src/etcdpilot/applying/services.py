@@ -7,7 +7,6 @@ from dataclasses import replace
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.hung_members import HangDetector, require_lasting_data, restart_if_suspended
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
-from etcdpilot.applying.late_comparison import comparing_meanwhile
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import require_others_running, roll_back
 from etcdpilot.applying.waits import size_on_host, waits_for_answers
@@ -169,9 +168,8 @@ async def listens(name: str, context: StepContext) -> None:
 async def start_learner(step: StartLearner, context: StepContext) -> None:
     await end_completed_downgrade(context.connection)  # an interrupted run may have added it
     await record_configured_releases((step.member,), context)
-    async with comparing_meanwhile(context):
-        await start_and_wait((step.member,), context, copies=True)
-        await record_running((step.member,), context)
+    await start_and_wait((step.member,), context, copies=True)
+    await record_running((step.member,), context)
 
 
 async def copied_so_far(name: str, context: StepContext) -> str:

@@ -19,7 +19,7 @@ from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
-from etcdpilot.model.code_names import NO_WAY_BACK
+from etcdpilot.model.code_names import KEYS_UNREAD, NO_WAY_BACK
 from etcdpilot.model.errors import (
     ClusterFailed,
     EtcdpilotError,
@@ -90,8 +90,8 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
         return  # a quick look does not see the difference, and would advise to copy the leader
     if "topic" in error.facts:
         return  # it is a question, and names its answers
-    if isinstance(error, Refused) and error.code == NO_WAY_BACK:
-        return  # the user wants to go back, and a repair would go on
+    if isinstance(error, Refused) and error.code in (NO_WAY_BACK, KEYS_UNREAD):
+        return  # a repair would go on instead of back, or stop at the same comparison
     import asyncio
 
     from etcdpilot.model.step_wording import add_step

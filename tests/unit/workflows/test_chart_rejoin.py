@@ -13,6 +13,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.etcd.errors import NotYet
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -120,6 +121,20 @@ async def test_it_joins_whenever_the_script_empties_the_volume(tmp_path, chart, 
     assert len(release.added) == (1 if moment is None else 2)
     assert release.added[-1].is_learner == (chart >= 11)
     assert (tmp_path / aside / "old").exists()
+
+
+async def test_another_member_is_asked_if_one_goes_on_saying_unhealthy_cluster(tmp_path):
+    release = Release(tmp_path, 12)
+    refuse = AsyncMock(side_effect=NotYet("Cluster/MemberAdd", "etcdserver: unhealthy cluster"))
+    refusing = SimpleNamespace(
+        cluster=SimpleNamespace(list=release.list, add=refuse, remove=refuse)
+    )
+    member = SimpleNamespace(place=SimpleNamespace(peer_urls=URLS))
+    rejoin = ChartRejoin(member, refusing, release, working=2)
+    rejoin.others = [refusing, SimpleNamespace(cluster=release)]
+    (step,) = VolumeJoiner("m", URLS).admit(as_voter=False)
+    await rejoin.take(step)
+    assert release.added == [release.entry]
 
 
 async def test_no_voter_is_added_to_a_list_that_a_script_has_enlarged(tmp_path):

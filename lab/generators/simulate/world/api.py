@@ -3,6 +3,7 @@
 import hashlib
 import operator
 import re
+import zlib
 from functools import cache
 
 from etcdpilot.etcd import etcd_pb2 as pb
@@ -63,11 +64,20 @@ class EtcdApi(AuthApi):
 
     def range(self, request):
         self.require_revision(request.revision)
-        keys = self.selected(request)
+        if request.range_end:
+            self.require_readable()
+        keys = list(map(self.as_stored, self.selected(request)))
         return {
             "kvs": [] if request.count_only else [each.message for each in keys],
             "count": len(keys),
         }
+
+    def as_stored(self, key):
+        return key._replace(value=b"wrong") if key.key == self.process.data.wrong_key else key
+
+    def require_readable(self):
+        if self.process.data.is_unreadable:
+            raise refusal("INTERNAL", "input/output error")
 
     def require_revision(self, revision):
         if revision > self.store.revision:
@@ -226,9 +236,11 @@ class EtcdApi(AuthApi):
 
     def hash_kv(self, request):
         self.require_revision(request.revision)
+        self.require_readable()
         store, revision = self.store, request.revision or self.store.revision
+        damage = zlib.crc32(self.process.data.wrong_key)
         return {
-            "hash": hash_of(store.history, store.compacted, revision),
+            "hash": hash_of(store.history, store.compacted, revision) ^ damage,
             "compact_revision": store.compacted,
             "hash_revision": revision if self.process.line >= (3, 6) else 0,
         }

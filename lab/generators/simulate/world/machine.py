@@ -36,6 +36,9 @@ class Data:
     size: int = 0  # of its database, if that is more than is in use
     source: str = ""  # of a restore: `backup`, or `survivor`
     is_damaged: bool = False  # a page of its database; its WAL has every write
+    wrong_key: bytes = b""  # has another value in its database, which etcd does not notice
+    is_unreadable: bool = False  # requests for all its keys, or for their hash, fail
+    is_slow: bool = False  # so that its files cannot be read in time
     snapshot_index: int = 0  # as the leader, it sends a snapshot to a member that is behind this
     first_index: int = 1  # of the entries in its WAL; the last one is `store.index`
 

@@ -103,6 +103,8 @@ def follow(leader):
     group = [each for each in group if can_follow(each, leader)]
     for process in group:
         process.leader = leader
+        if not process.store.index:  # it copies the database
+            process.data.wrong_key = leader.data.wrong_key
         if process.store.index < leader.data.snapshot_index:
             process.data.snapshot_index = store.index
             process.data.first_index = store.index + 1

@@ -12,7 +12,7 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.wal.summary import LAST_ENTRIES, EntryMark
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
@@ -94,6 +94,8 @@ def log_of(data, indexes):
 
 async def data_at(run, place, *, runs, turn=None):
     data = await data_in(run, place)
+    if data and data.is_slow:
+        return Unknown("reading took too long")
     return Known(report_of(data) if data else DataReport())
 
 

@@ -75,6 +75,8 @@ def result_lines(report: RepairReport, restored: RestoreOutcome | None) -> list[
     if report.error is None and report.unverified:
         what = "The data is replaced, but not verified: no member was started. It must show {}."
         lines.append(wrapped("! ", what.format(*report.unverified.values())))
+    elif report.error is None and report.uncompared and not report.changes:
+        lines.append(wrapped("! ", clean(report.uncompared)))
     elif report.error is None:
         lines.append(marked(True, "Repaired." if report.changes else "Nothing needs a repair."))
     elif isinstance(report.error, LeftUnhealthy) and report.has_regained_quorum:

@@ -69,6 +69,8 @@ def outcome_view(
     elif report.unverified:
         kind, sentence = "warn", "The data is replaced, but not verified: no member was started."
         details += [tag("p", f"{name} must show {x}.") for name, x in report.unverified.items()]
+    elif report.uncompared and not report.changes:
+        kind, sentence = "warn", report.uncompared
     elif not report.changes:
         kind, sentence = "good", "Nothing needs a repair."
     elif losses or report.has_given_up_writes:

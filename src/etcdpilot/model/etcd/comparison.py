@@ -10,7 +10,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import HashOfKeys, MemberStatus
-from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.sentences import listed
 
 # While etcd computes its hash of keys, that member commits nothing (hashByRev in
@@ -24,6 +24,7 @@ def is_quick_to_hash(status: MemberStatus) -> bool:
 
 
 TOO_LARGE = Unknown("the database is large", "run " + Command("doctor --compare-data"))
+ALONE = Unknown("there is nothing to compare it with")
 
 
 class Effort(Enum):
@@ -66,6 +67,7 @@ class MatchingKeys:
 
 Hash = HashOfKeys | HashOfPresentKeys
 Digest = Hash | LastRevision
+Digests = dict[str, Known[Digest] | Unknown]
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,3 +168,9 @@ def differences(
                 outliers if votes(group.keys() - outliers) > len(outliers) else (),
                 isinstance(first, HashOfPresentKeys),
             )
+
+
+def outliers_in(digests: Digests, filled: Collection[str] = ()) -> frozenset[str]:
+    """Name the members whose data a majority contradicts."""
+    found = differences(known_values(digests.items()), filled)
+    return frozenset(name for difference in found for name in difference.outliers)

@@ -1,6 +1,7 @@
 """Steps that change the members of a cluster, or their leader."""
 
 from collections.abc import Iterable
+from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
@@ -100,10 +101,13 @@ class StartLearner(OfMember):
 
 @dataclass(frozen=True, slots=True)
 class PromoteLearner(StepFacts):
-    """Make a learner a voter, once it has caught up."""
+    """Make a learner a voter, once it has caught up, and the voters are known to agree.
+
+    `if_equal` names the voters if the plan has left their comparison to this step.
+    """
 
     member: str
-    if_equal: tuple[str, ...] = ()  # the voters that must first be seen to have the same keys
+    if_equal: tuple[str, ...] = field(default=(), compare=False)
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
     hosts = ()

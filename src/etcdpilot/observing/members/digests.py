@@ -24,8 +24,9 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
 from etcdpilot.model.etcd.comparison import (
+    ALONE,
     TOO_LARGE,
-    Digest,
+    Digests,
     Effort,
     HashOfPresentKeys,
     LastRevision,
@@ -45,8 +46,6 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.libs.key_value import KeyValue
 
-Digests = dict[str, Known[Digest] | Unknown]
-
 ANSWER_SECONDS, PATIENT_SECONDS = 2.0, 60.0  # for one call
 BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
 # Large values can follow small ones, and a member holds a whole page in its memory.
@@ -65,13 +64,22 @@ class AnsweringMember:
 
 
 async def digests_of(
-    members: Mapping[str, AnsweringMember], effort: Effort, *, writes_are_refused: bool = False
+    members: Mapping[str, AnsweringMember],
+    effort: Effort,
+    *,
+    writes_are_refused: bool = False,
+    reads_keys: bool = False,
 ) -> Digests:
     """`writes_are_refused`: by the alarm CORRUPT. Then no write can be delayed, and only etcd's
-    hash finds a difference in old revisions, which may have raised the alarm."""
+    hash finds a difference in old revisions, which may have raised the alarm.
+
+    `reads_keys`: also of small databases, because a learner does not compute etcd's hash.
+    """
     if len({each.status.cluster_id for each in members.values()}) > 1:
         return dict.fromkeys(members, Unknown("they belong to different clusters"))
-    hashes = await hashes_at_one_revision(members, effort, writes_are_refused=writes_are_refused)
+    hashes = await hashes_at_one_revision(
+        members, effort, writes_are_refused=writes_are_refused, reads_keys=reads_keys
+    )
     known = known_values(hashes.items())
     if any(differences(known)):
         return hashes
@@ -109,13 +117,17 @@ async def last_revisions(members: Mapping[str, AnsweringMember]) -> dict[str, La
 
 
 async def hashes_at_one_revision(
-    members: Mapping[str, AnsweringMember], effort: Effort, *, writes_are_refused: bool
+    members: Mapping[str, AnsweringMember],
+    effort: Effort,
+    *,
+    writes_are_refused: bool,
+    reads_keys: bool,
 ) -> Digests:
     statuses = [each.status for each in members.values()]
     is_complete = effort is Effort.COMPLETE
     is_small = all(map(is_quick_to_hash, statuses))
     within = PATIENT_SECONDS if is_complete else scaled(ANSWER_SECONDS)
-    may_hash = is_small or (writes_are_refused and is_complete)
+    may_hash = (is_small and not reads_keys) or (writes_are_refused and is_complete)
     if may_hash and (hashes := await etcds_hashes(members, within)):
         return hashes
     is_too_large = max(status.most_in_use for status in statuses) > LARGEST_FOR_BRIEF
@@ -226,8 +238,7 @@ class PageByPage:
                 name: Known(HashOfPresentKeys(value, self._revision))
                 for name, value in hashes.items()
             }
-        alone = Unknown("there is nothing to compare it with")
-        return self._failed | dict.fromkeys(hashes, TOO_LARGE if len(hashes) > 1 else alone)
+        return self._failed | dict.fromkeys(hashes, TOO_LARGE if len(hashes) > 1 else ALONE)
 
     async def _add_page(self) -> None:
         for _ in range(COMPACTIONS):

@@ -19,7 +19,7 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry
-from etcdpilot.model.etcd.comparison import Digest, Effort
+from etcdpilot.model.etcd.comparison import ALONE, Digest, Effort
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import (
     NOT_ASKED,
@@ -526,8 +526,7 @@ async def hashes_of(
         if isinstance(member.status, Known) and not member.is_indirect
     }
     if len(sources) < 2:
-        alone = Unknown("there is nothing to compare it with")
-        return [member.hash if member.is_indirect else alone for member in members]
+        return [member.hash if member.is_indirect else ALONE for member in members]
     raised = alarms.value if isinstance(alarms, Known) else ()
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in raised)
     digests = await digests_of(sources, effort, writes_are_refused=is_corrupt)

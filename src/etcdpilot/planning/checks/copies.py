@@ -374,6 +374,17 @@ def with_copies_kept(
     return replace(preceded_by(plan, keeping), warnings=(*plan.warnings, *warnings))
 
 
+def unread_and_set_aside(
+    plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy]
+) -> list[DataCopy]:
+    """Return the copies that the plan sets aside, although reading their files has failed.
+
+    A learner does not count, because it has acknowledged no write.
+    """
+    names = affected.set_aside - plan.start.learners
+    return [copy for copy in copies if copy.problem and is_among(copy, names)]
+
+
 def uncompared(names: Collection[str], copies: Sequence[DataCopy]) -> Iterator[str]:
     """Yield a warning for each of these members whose data is given up without a comparison."""
     settled: set[str] = set()

@@ -21,7 +21,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
@@ -31,7 +31,7 @@ from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
-from etcdpilot.model.steps.member_steps import MoveLeader, voters_to_compare
+from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.steps import MoveData
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
@@ -48,6 +48,11 @@ from etcdpilot.workflows.change.late_comparison import (
 from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
+from etcdpilot.workflows.change.voter_agreement import (
+    serving_and_set_aside,
+    with_last_copies_kept,
+    with_voters_agreeing,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.model.consent import Consent
@@ -59,18 +64,18 @@ if TYPE_CHECKING:
 STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
 
 
-async def through_gate(
-    plan: Plan, context: ClusterContext, consent: Consent, effort: Effort
-) -> Plan:
+async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) -> Plan:
     """Check that a plan loses no write. Return it with protective steps, or with a refusal.
 
     The invariant: a write that one copy is known to have, and another lacks, is given up only with
-    `consent`. Data that cannot be compared is copied before a leader may overwrite it, or named in
-    a warning. The history is settled first, because the other checks assume that there is one.
+    `consent`. Data that cannot be compared is copied before a leader may overwrite it. The history
+    is settled first, because the other checks assume that there is one.
 
-    `effort` limits the comparison of the members before one of them is copied. A complete one of
-    large databases may be left to the promotion (`late_comparison.py`).
+    All keys of the voters are compared if a member joins, or if one that serves leaves
+    (`voter_agreement.py`). For large databases, that may be left to the promotion
+    (`late_comparison.py`).
     """
+    context.compared_voters = None
     affected = await affected_members(plan, context)
     if affected.closing:
         plan = await with_stops_judged(plan, context)
@@ -78,7 +83,7 @@ async def through_gate(
         plan = await with_clearance_checked(plan, affected, context)
     if plan.refusals:
         return plan
-    is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected, effort)
+    is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected)
     late = await large_voters(plan, context) if is_owed or may_wait else ()
     if late and is_owed:
         plan = with_late_comparison(plan, late)
@@ -90,12 +95,23 @@ async def through_gate(
         and (evidence := await evidence_if_nothing_is_given_up(plan, affected, context))
     ):
         plan = with_late_comparison(plan, late)
-    else:
-        effort = effort if affected.filled else Effort.NONE
-        # Only the volume of a history that is given up shows whether it needs a way back.
-        mounts = bool(consent.keeps) and context.lock is not None
-        evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=mounts)
-    return await with_copies_checked(plan, affected, evidence, context, consent)
+        return await with_copies_checked(plan, affected, evidence, context, consent)
+
+    compares = bool(affected.filled or serving_and_set_aside(plan, affected))
+    effort = Effort.COMPLETE if compares else Effort.NONE
+    # Only the volume of a history that is given up shows whether it needs a way back.
+    mounts = bool(consent.keeps) and context.lock is not None
+    evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=mounts)
+    plan = await with_copies_checked(plan, affected, evidence, context, consent)
+    if plan.refusals or not compares:
+        return plan
+    plan = with_last_copies_kept(plan, affected, evidence, consent)
+    if plan.refusals or not affected.filled:
+        return plan
+    plan, context.compared_voters = await with_voters_agreeing(
+        plan, affected, evidence, context, consent
+    )
+    return plan
 
 
 async def with_copies_checked(
@@ -133,7 +149,11 @@ async def with_copies_checked(
     if affected.filled:
         plan = with_difference_settled(plan, affected, evidence)
 
-    # 4. Data that could not be compared is named if it leaves, and copied if it starts.
+    # 4. Data that could not be compared is named if it leaves, and copied if it starts. A probe
+    # that has failed proves nothing, so such data leaves only with consent.
+    unread_copies = checks.unread_and_set_aside(plan, affected, copies)
+    if unread_copies and not (plan.refusals or consent.accepts_loss or consent.keeps):
+        return replace(plan, refusals=(unread_data_refusal(unread_copies, evidence, context),))
     leaving = affected.set_aside
     if not evidence.managed:
         leaving |= affected.removed
@@ -285,6 +305,22 @@ def choice_refusal(
     return Refusal(split.what, split.why, remedy, split.rule, facts={"topic": Topic.HISTORY.value})
 
 
+def unread_data_refusal(
+    copies: Sequence[DataCopy], evidence: ClusterEvidence, context: ClusterContext
+) -> Refusal:
+    """Build the refusal to set data aside whose files could not be read, with the ways on."""
+    names = listed(tuple(copy.name for copy in copies))
+    what = f"The data of {names} could not be read, so it may have writes that the others lack."
+    why = "\n".join(f"{copy.name}: {copy.problem}." for copy in copies)
+    remedy = Remedy("Run the same command again when it can be read.")
+    if context.repair_id:
+        remedy = Remedy(remedy, "To set it aside unread:", Command("repair --accept-data-loss"))
+    else:
+        steps = (steps_to_give_up(copy, evidence) for copy in copies)
+        remedy = Remedy(remedy, "Or, if you do not need that data, do this first.", *steps)
+    return Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
+
+
 async def with_backups_compared(
     plan: Plan, context: ClusterContext, copies: Sequence[DataCopy]
 ) -> Plan:
@@ -343,20 +379,7 @@ def with_difference_settled(
             is_leader = as_hex(outlier.leader) == outlier.member_id
             if is_leader:
                 plan = preceded_by(plan, [MoveLeader(outlier.name, right[0].name)])
-    if voters_to_compare(each.step for each in plan.steps):
-        return plan
-    return replace(plan, warnings=(*plan.warnings, *skipped_comparison(affected, evidence)))
-
-
-def skipped_comparison(affected: AffectedMembers, evidence: ClusterEvidence) -> list[Remedy]:
-    """Return a warning if the members' data hashes were not compared, as for a large database."""
-    serving = [each for each in evidence.members if isinstance(each.read, Known)]
-    hashes = [each.hash for each in serving if isinstance(each.hash, Unknown)]
-    if len(serving) < 2 or not hashes:
-        return []
-    names = listed(tuple(sorted(affected.filled)))
-    what = f"The members were not compared before {names} copies one of them: {hashes[0].why}."
-    return [Remedy(what, "To compare them first:", Command("doctor --compare-data"))]
+    return plan
 
 
 async def evidence_for_plan(

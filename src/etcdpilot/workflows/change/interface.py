@@ -12,7 +12,6 @@ from etcdpilot.files.user_files import folder_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
-from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.state.directory import StateFolder
@@ -104,7 +103,6 @@ class Change:
     shortfall: Shortfall | None = None
     limit: Limit = no_limit  # cuts down or refuses each plan, also those of later stages
     consent: Consent = NO_CONSENT
-    effort: Effort = Effort.BRIEF  # for comparing the members before one of them is copied
     basis: str | None = None  # the text to plan from, in place of that of the cluster file
     leaves_edits: bool = False  # it plans from the cluster file as that was last applied
     rejoining: tuple[str, ...] = ()  # members that later changes add, after this one's removal

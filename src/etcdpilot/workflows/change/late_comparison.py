@@ -7,7 +7,7 @@ has to wait. `applying/late_comparison.py` then compares.
 
 from collections.abc import Sequence
 
-from etcdpilot.model.etcd.comparison import Effort, is_quick_to_hash
+from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.state.membership import MemberState
@@ -22,26 +22,27 @@ def promoted_by(plan: Plan) -> set[str]:
     return {each.step.member for each in plan.steps if isinstance(each.step, PromoteLearner)}
 
 
-def may_compare_late(plan: Plan, affected: AffectedMembers, effort: Effort) -> bool:
-    """Tell whether a complete comparison is wanted, and all who join begin as learners."""
-    only_learners_join = affected.filled <= promoted_by(plan) and not affected.starting
-    return effort is Effort.COMPLETE and bool(affected.filled) and only_learners_join
+def added_by(plan: Plan) -> set[str]:
+    """Name the learners that the plan adds."""
+    return {each.step.member for each in plan.steps if isinstance(each.step, AddLearner)}
+
+
+def may_compare_late(plan: Plan, affected: AffectedMembers) -> bool:
+    """Tell whether members join, and each waits for a `PromoteLearner`, now or in a later run.
+
+    A container or a chart's pod does not: it may vote at once, or be promoted by its own script.
+    """
+    learners = promoted_by(plan) | added_by(plan)
+    return bool(affected.filled) and affected.filled <= learners and not affected.starting
 
 
 def promotes_earlier_learner(plan: Plan) -> bool:
-    """Tell whether the plan promotes a learner that it does not add itself.
-
-    An interrupted repair may have added that one without a comparison, so any command must compare.
-    """
-    added = {each.step.member for each in plan.steps if isinstance(each.step, AddLearner)}
-    return bool(promoted_by(plan) - added)
+    """Tell whether the plan promotes a learner that it does not add itself."""
+    return bool(promoted_by(plan) - added_by(plan))
 
 
 async def large_voters(plan: Plan, context: ClusterContext) -> tuple[str, ...]:
-    """Name the working voters if their databases are large, and etcdpilot runs them on hosts."""
-    abilities = context.wanted.abilities
-    if not (context.wanted.has_hosts and abilities.has_shell) or abilities.follows_manager:
-        return ()
+    """Name the working voters if their databases are too large for etcd's hash."""
     working = (
         name for name in plan.start.voters if plan.start.state_of(name) is MemberState.VOTING
     )

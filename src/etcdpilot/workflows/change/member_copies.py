@@ -160,20 +160,27 @@ class MemberReader:
         return examination.runs is not False or is_heard
 
     async def read(self, examination: StartEvidence) -> ReadCopy:
-        """Read the files of one member. If they cannot be found, its copy has no place."""
+        """Read the files of one member. If they cannot be found, its copy has no place.
+
+        The copy has a `problem` if there is a shell beside the files, and reading them has failed.
+        """
         from etcdpilot.observing.starts.data_files import data_at
 
         data, runs = examination.data, bool(examination.runs)
         name = failed_member(examination, self.evidence).name
         without_place = ReadCopy(DataCopy(name, "", runs=runs, is_detached=examination.is_detached))
+        has_shell = False
         try:
             if isinstance(data, Unknown) and not examination.files:
                 async with self.shell(examination.location) as run:
+                    has_shell = True
                     data = await data_at(run, examination.location, runs=runs, turn=self.one_reader)
-        except HostFailed:
-            return without_place
+        except HostFailed as error:
+            problem = error.summary.removesuffix(".") if has_shell else ""
+            return ReadCopy(replace(without_place.copy, problem=problem))
         if isinstance(data, Unknown):
-            return ReadCopy(await self.at_place(without_place.copy, examination.location))
+            copy = replace(without_place.copy, problem=data.why if has_shell else "")
+            return ReadCopy(await self.at_place(copy, examination.location))
         if examination.location.is_data_guessed and not data.value.has_wal:
             return without_place
         member = failed_member(replace(examination, data=data), self.evidence)

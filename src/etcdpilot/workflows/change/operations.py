@@ -210,6 +210,7 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
     executor.installed = context.installed
     executor.save_snapshot = context.save_snapshot
     executor.change_volumes = context.change_volumes
+    executor.compared = context.compared_voters or executor.compared
     return executor
 
 

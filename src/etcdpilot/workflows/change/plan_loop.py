@@ -175,7 +175,7 @@ async def with_live_checks(plan: Plan, context: ClusterContext, change: Change) 
     """Check the plan against the live cluster: for lost writes, disk space and peer connections."""
     from etcdpilot.workflows.change.gate import through_gate
 
-    plan = await through_gate(plan, context, change.consent, change.effort)
+    plan = await through_gate(plan, context, change.consent)
     plan = await with_room_to_join(plan, context, change.rejoining)
     if context.installed:
         plan = await with_peers_in_reach(plan, context, change.rejoining)

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
     from etcdpilot.backups.save import Saved
     from etcdpilot.hosts.data_directory.member_data import MemberData
+    from etcdpilot.model.etcd.agreement import ComparedVoters
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.clearance import Clearance
@@ -80,6 +81,7 @@ class ClusterContext:
     given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last
     clearance: Clearance | None = None  # from the planner to the gate, for one plan
     matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
+    compared_voters: ComparedVoters | None = None  # from the gate to the steps, for one plan
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
 

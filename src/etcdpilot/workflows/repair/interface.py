@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Protocol
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.model.advice import Advice, Word
-from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
@@ -290,4 +289,4 @@ class RepairRun:
         """Return the change with the user's consent, marked as part of this run."""
         consent = replace(repair.consent, accepts_loss=self.may_start_with_loss)
         change = replace(change, rejoining=repair.rejoining)
-        return replace(change, consent=consent, effort=Effort.COMPLETE, repair_id=self.id)
+        return replace(change, consent=consent, repair_id=self.id)

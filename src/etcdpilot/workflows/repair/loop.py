@@ -20,6 +20,7 @@ from etcdpilot.model.code_names import (
     DATABASE_FULL,
     DATABASE_NEARLY_FULL,
     FAILING_HEALTH_CHECK,
+    KEYS_UNREAD,
     WOULD_LOSE_WRITES,
 )
 from etcdpilot.model.consent import Consent, ShownCopy
@@ -34,7 +35,7 @@ from etcdpilot.model.errors import (
     SpecError,
     StalePlanError,
 )
-from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.comparison import TOO_LARGE, Effort
 from etcdpilot.model.etcd.learners import remembering_voters
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
@@ -60,7 +61,7 @@ from etcdpilot.model.rewording import (
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.root_password import password_refusal
-from etcdpilot.workflows.repair.causes import show_causes, show_doubts
+from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_uncompared
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
@@ -88,6 +89,7 @@ LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 CHECK_SECONDS = 35.0  # until the next health check, which Docker runs every 30 by default
 PAUSE_SECONDS = 3.0
 RESET_PASSWORD = ("--reset-password",)
+COMPARING = (Cure.REJOIN, Cure.PROMOTE, *REBUILDS)  # these compare all keys themselves
 DECLINED = (CONFIRMATION_MISSING, CHANGE_DECLINED)
 # Refusals that come only after the data was read, and the question that each raises.
 LATE_TOPICS = {WOULD_LOSE_WRITES: Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
@@ -144,6 +146,8 @@ class RepairLoop:
         elif losses := losses_to_settle(diagnosis, step, run):
             show_doubts(diagnosis, run, without=losses)
             settle_losses(losses, diagnosis.evidence, cluster, run)
+        elif step is None and self.must_compare_all_keys(diagnosis):
+            self.effort = Effort.COMPLETE
         elif step is None:
             self.finish(diagnosis)
             return True
@@ -163,6 +167,15 @@ class RepairLoop:
         """Tell whether the members have had enough time to start since the last change."""
         return time.monotonic() > self.settled_at
 
+    def must_compare_all_keys(self, diagnosis: Diagnosis) -> bool:
+        """Tell whether to diagnose again, because the databases were too large for a quick look.
+
+        A repair must not miss different keys if it has found nothing else, or has --member.
+        """
+        run = self.run
+        is_in_doubt = bool(run.named) or not run.report.changes
+        return was_too_large(diagnosis) and is_in_doubt and self.effort is not Effort.COMPLETE
+
     def note_result(self, platform: RepairPlatform, *, is_last: bool) -> None:
         """Record the cluster's state after the last attempt, and verify rebuilt members."""
         report = self.run.report
@@ -179,6 +192,11 @@ class RepairLoop:
         if run.backup and not has_rebuilt(run):
             run.user.tell("--backup was not used: the members have their data.")
         show_doubts(diagnosis, run)
+        run.report.uncompared = why_uncompared(diagnosis)
+        has_compared = any(made.move.cure in COMPARING for made in run.report.moves)
+        if was_too_large(diagnosis) and not has_compared:
+            gap = "Not checked: whether the members have the same keys. To compare them:"
+            run.user.tell(Remedy(gap, Command("doctor --compare-data")))
         self.describe_if_rebuilt(diagnosis)
 
     def discard_declined_adoption(self, refusal: Refused) -> None:
@@ -432,6 +450,11 @@ class RepairLoop:
             self.effort = Effort.COMPLETE
 
 
+def was_too_large(diagnosis: Diagnosis) -> bool:
+    """Tell whether a diagnosis has not compared the members' keys because there are too many."""
+    return any(member.hash == TOO_LARGE for member in diagnosis.evidence.members)
+
+
 def prevention_after(repair: Repair) -> list[Remedy]:
     """Return the diagnosis's advice on keeping a database small, if this repair has compacted."""
     if repair.cause.rule != DATABASE_FULL or repair.command not in COMPACTIONS.values():
@@ -446,7 +469,9 @@ def rules_out_other_moves(error: EtcdpilotError) -> bool:
     lacks_room = "disks" in error.facts  # any other move would fill the same disk
     is_cut_off = "peer_urls" in error.facts  # or would need the same connection
     lacks_login = isinstance(error, Denied) and error.lacks_user
-    return is_declined or lacks_room or is_cut_off or lacks_login or isinstance(error, LockLost)
+    is_uncompared = isinstance(error, Refused) and error.code == KEYS_UNREAD
+    is_blocked = lacks_room or is_cut_off or lacks_login or is_uncompared
+    return is_declined or is_blocked or isinstance(error, LockLost)
 
 
 def continue_killed_repair(cluster: SelectedCluster | ForeignCluster, run: RepairRun) -> None:

@@ -54,6 +54,7 @@ class RepairReport:
     backup: str | None = None
     backup_failure: str = ""  # why the last attempt to take it has failed
     cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
+    uncompared: str = ""  # why the members' keys were not compared in the last diagnosis
     is_rebuilt_in_place: bool = False
     has_finished_other_rebuild: bool = False  # an interrupted one, from other data than --backup
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now

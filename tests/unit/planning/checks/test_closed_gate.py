@@ -7,7 +7,6 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.model.consent import NO_CONSENT, Consent
-from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
@@ -42,7 +41,7 @@ async def gated(steps, clearance=None, installed=()):
     start = inputs().observed.membership
     plan = Plan("prod", start, tuple(planned_steps(steps, start)))
     context = SimpleNamespace(wanted=cluster(), done=(), installed=installed, clearance=clearance)
-    return await gate.through_gate(plan, context, NO_CONSENT, Effort.NONE)
+    return await gate.through_gate(plan, context, NO_CONSENT)
 
 
 @cases(

@@ -9,7 +9,6 @@ import pytest
 
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, Refusal
@@ -112,27 +111,6 @@ def test_only_members_that_start_with_uncompared_data_are_at_stake(steps, done, 
 
 
 @pytest.mark.parametrize(
-    ("serving", "unhashed", "warns"), [(1, 1, False), (2, 0, False), (2, 1, True), (3, 3, True)]
-)
-def test_a_comparison_that_was_skipped_is_mentioned(serving, unhashed, warns):
-    members = [
-        SimpleNamespace(
-            read=Known(1) if at < serving else Unknown("down"),
-            hash=Unknown("too large") if at < unhashed else Known(1),
-        )
-        for at in range(3)
-    ]
-    assert (
-        bool(
-            gate.skipped_comparison(
-                AffectedMembers(filled=frozenset({A})), SimpleNamespace(members=members)
-            )
-        )
-        == warns
-    )
-
-
-@pytest.mark.parametrize(
     ("sides", "outliers", "leader", "leaving", "outcome"),
     [
         ("b ac", "b", "a", "", ""),
@@ -177,7 +155,7 @@ def through_gate(monkeypatch):
         )
         wanted = cluster(kind=HostKind.SSH if managed else HostKind.EXTERNAL)
         context = SimpleNamespace(wanted=wanted, done=(), installed=(), identity=RECORDED)
-        return await gate.through_gate(plan, context, consent, Effort.NONE)
+        return await gate.through_gate(plan, context, consent)
 
     return run
 
@@ -342,7 +320,7 @@ async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
     monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=plan))
-    judged = await gate.through_gate(plan, Mock(), NO_CONSENT, Effort.NONE)
+    judged = await gate.through_gate(plan, Mock(), NO_CONSENT)
     assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
 
 
@@ -399,8 +377,6 @@ async def test_a_quorum_that_refuses_us_is_not_touched_without_a_comparison(
     seen = copy(A, leader=1, url=A), replace(copy(B), **files)
     evidence = replace(cluster_evidence(), members=members, copies=seen)
     affected = AffectedMembers(**{effect: frozenset({B})})
-    monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
-    monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=PLAN))
-    judged = await gate.through_gate(PLAN, Mock(), NO_CONSENT, Effort.NONE)
+    judged = await gate.with_copies_checked(PLAN, affected, evidence, Mock(), NO_CONSENT)
     assert [each.invariant for each in judged.refusals] == codes

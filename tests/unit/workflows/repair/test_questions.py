@@ -329,7 +329,6 @@ def test_the_gate_gets_only_the_consent_that_was_given(options, accepts_loss):
     consent = Consent(("m1",), (ShownCopy("m2", 7, 0),))
     change = unattended(options).as_repair(Change("repair", None), replace(REJOIN, consent=consent))
     assert change.consent == replace(consent, accepts_loss=accepts_loss)
-    assert change.effort is Effort.COMPLETE
 
 
 def test_a_yes_to_one_loss_at_the_gate_answers_no_other_question():

@@ -5,7 +5,7 @@ to change, and a start script sees an ordinary restart.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -47,6 +47,7 @@ class VolumeRejoin:
     old_data: list[str] = field(default_factory=list)  # a place for each attempt
     is_given_up: bool = False  # a person has chosen other data, so it rejoins even if it votes
     can_learn: bool = True  # otherwise it votes at once
+    others: Sequence[CoreClient] = ()  # of the further members that work
     keeps_volume = True
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
@@ -105,7 +106,7 @@ class VolumeRejoin:
         A start script may have added it again.
         """
         if entry := await self.entry():
-            await self.client.cluster.remove(entry.id)
+            await self.change_list(lambda client: client.cluster.remove(entry.id))
 
     async def set_aside(self) -> None:
         """Rename the member's data on its volume, block its starts, and remember the new path."""
@@ -121,7 +122,21 @@ class VolumeRejoin:
         listed = len((await self.client.cluster.list()).members)
         if step.as_voter and not can_add_voter(listed, self.working):
             raise StalePlanError("A start script has added another member.")
-        return await self.client.cluster.add(self.member.place.peer_urls, learner=not step.as_voter)
+        urls, learner = self.member.place.peer_urls, not step.as_voter
+        return await self.change_list(lambda client: client.cluster.add(urls, learner=learner))
+
+    async def change_list(self, change: Callable[[CoreClient], Awaitable[T]]) -> T:
+        """Send a change of the member list, to one member after the other while they say "not yet".
+
+        A member that has missed the return of a peer says `unhealthy cluster` for good.
+        """
+        try:
+            return await change(self.client)
+        except NotYet:
+            for other in self.others:
+                with suppress(NotYet, Unavailable):
+                    return await change(other)
+            raise
 
     async def wait_until_voter(self, added: MemberEntry) -> bool:
         """Wait until the added member has started, votes and is ready.

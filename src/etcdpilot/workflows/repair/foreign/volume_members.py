@@ -8,6 +8,7 @@ from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import StalePlanError
@@ -140,11 +141,24 @@ class VolumeMembers(ForeignMembers, ABC):
                     return
         raise StalePlanError("Another cluster answers now.", remedy="Run this command again.")
 
+    def followers_of_same_leader(
+        self, connection: ClusterConnection, *, without: str
+    ) -> list[CoreClient]:
+        """Return a client for each other member of the quorum that `open_quorum` has chosen."""
+        serving, clients = self.serving, []
+        for copy in answering_copies(self.diagnosis.evidence):
+            is_same = (copy.cluster_id, copy.leader) == (serving.cluster_id, serving.leader)
+            endpoint = connection.endpoints.get(copy.name)
+            if is_same and endpoint and copy.name not in (without, serving.name):
+                clients.append(connection.client().at(endpoint))
+        return clients
+
     async def rejoin(self, repair: Repair, run: RepairRun) -> None:
         """Let the move's member rejoin, or remove it, under the locks. Report its old data."""
         name = repair.move.members[0]
         async with self.open_quorum(name) as (opened, client), AsyncExitStack() as held:
             rejoin = self.rejoin_of(name, client)
+            rejoin.others = self.followers_of_same_leader(opened.connection, without=name)
             rejoin.is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
             had_data = rejoin.keeps_volume and (await rejoin.member.look()).files
             state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))

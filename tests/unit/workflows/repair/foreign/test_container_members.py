@@ -4,6 +4,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
+from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, SwapState
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
@@ -270,11 +271,13 @@ async def test_a_rejoin_is_locked_and_gives_up_a_voter_only_by_choice(
     monkeypatch.setattr(volume_members, "follow", AsyncMock())
     platform, joining = await containers(one_down(EMPTIED)), Mock(keeps_volume=False)
     platform.open_quorum = lambda _: nullcontext((Mock(), None))
+    platform.serving = next(iter(answering_copies(platform.diagnosis.evidence)))
     platform.rejoin_of = lambda *_: joining
     await platform.rejoin(
         Repair(fault(), Remedy(), consent=Consent(keeps), move=REJOIN), unattended()
     )
     assert joining.is_given_up is is_given_up
+    assert len(joining.others) == 1  # the third member, which may accept what the first refuses
     volume_members.hosts_locked.assert_called_once()
 
 
