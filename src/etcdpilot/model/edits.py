@@ -22,6 +22,7 @@ VARIABLE = re.compile(
 SECRET_NAME = re.compile("SECRET|TOKEN|PASS|KEY|CREDENTIAL")
 SECRET = re.compile(
     r"""(?i)(password["']?[=:, ]+|ETCDCTL_USER["']?(?:=|: +)[^:…]*:|"""
+    r"""\buser["', ]+(?:add|passwd)["', ]+[^: ]*:|"""
     r"""(?:etcdctl|curl)\b.*?(?:--user|-u)[="', ]+[^: ]*:)("[^"]*"|'[^']*'|\S+)"""
 )
 

@@ -19,6 +19,19 @@ from etcdpilot.model.redaction import redacted, redacted_command
         "k3s server --token hush",
         "header Authorization: Basic hush",
         "-----BEGIN EC PRIVATE KEY-----\nhush\n-----END EC PRIVATE KEY-----",
+        "+ etcdctl user add root:hush",
+        "++ openssl passwd hush",
+        "+ : hush",
+        "+ pw=hush",
+        "+ [[ hush == '' ]]",
+        "+ '[' -n hush ']'",
+        "+(start.sh:12): main(): login hush",
+        "+ [12:00:01] login hush",
+        "+zsh:1> login hush",
+        "first line\n+ login hush",
+        "start.sh:7: etcdctl user add 'root:so hush'",
+        "[7] echo hush",
+        "> ctl --user 'root:so hush' get a",
         'put:<key:"/a" value:"hush">',
     ],
 )
@@ -31,6 +44,7 @@ def test_a_secret_in_a_line_is_hidden(line):
     [
         "ETCD_DATA_DIR=/var/lib/etcd is not writable",
         "open /etc/etcd/pki/server.key: permission denied",
+        "+ /usr/local/bin/etcd",
         "member 8e9e05c52164694d has already been bootstrapped",
     ],
 )
@@ -49,6 +63,10 @@ def test_a_line_cannot_control_the_terminal():
         "etcd --name a --unknown=hush --other hush",
         "etcdctl --name a --user root:hush endpoint health",
         "etcdctl --name a -uroot:hush",
+        "etcdctl --name a user add root:hush",
+        "/start.sh --name a hush",
+        "sh -euc 'echo hush | etcdctl --name a user add root; curl http://root:hush@a -p hush'",
+        "sh -c 'etcdctl --name a user passwd root <<< /hush'",
         "sh -c 'MINE=\"hush hush\" etcd --name a --discovery=https://d/hush'",
     ],
 )

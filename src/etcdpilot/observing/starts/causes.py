@@ -12,6 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.shell_traces import without_arguments
 
 
 def for_member(todo: Advice, name: str) -> Advice:
@@ -59,7 +60,7 @@ def explained(lines: Iterable[str]) -> FailureCause:
 
 def cause_of(line: str, *, is_last: bool = False) -> FailureCause:
     """Look up one line. A fallback counts only if etcd has ended with it."""
-    record = parse_record(Envelope(line))
+    record = parse_record(Envelope(printable_line(line)))
     match = recognise(record.words)
     if match is None or match.entry.kind not in (MessageKind.FAILURE, MessageKind.INTERNAL):
         return FailureCause()
@@ -82,4 +83,9 @@ def cause_of(line: str, *, is_last: bool = False) -> FailureCause:
 
 def words_of(line: str, *, with_path: bool = False) -> str:
     """The message and the error of a line; etcd logs JSON from 3.5 on."""
-    return message_of(fields_of(line), "path" if with_path else "") or line
+    return message_of(fields_of(line), "path" if with_path else "") or printable_line(line)
+
+
+def printable_line(line: str) -> str:
+    """Hide the arguments of a script's commands. etcd's own lines of JSON stay as they are."""
+    return line if line.startswith("{") else without_arguments(line)

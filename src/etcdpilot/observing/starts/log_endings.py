@@ -11,7 +11,7 @@ from etcdpilot.libs.log_formats import unwrap
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
-from etcdpilot.observing.starts.causes import LONGEST, Outlook, cause_of, words_of
+from etcdpilot.observing.starts.causes import LONGEST, Outlook, cause_of, printable_line, words_of
 
 SHOWN = 300  # characters of a line
 REPEATED = 2  # runs in a row
@@ -118,13 +118,13 @@ class EtcdRun:
 
 
 def plain_lines(text: str) -> Iterator[str]:
-    """As etcd wrote them: without what a container runtime has added."""
+    """As etcd wrote them: without what a container runtime has added, or a script has traced."""
     begun = ""
     for line in text.removeprefix("\ufeff").replace("\r\n", "\n").split("\n"):
         envelope = unwrap(line)
         begun += envelope.text
         if not envelope.is_partial:
-            yield begun
+            yield printable_line(begun)
             begun = ""
 
 
