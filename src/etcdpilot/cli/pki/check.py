@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     "--ca",
     "trusted",
     type=click.Path(path_type=Path),
-    help="File with the CA certificates to trust.",
+    help="File with the CA certificates to trust.  [default: the CAs among FILES]",
 )
 @renamed_option(
     "--private-key",
@@ -75,10 +75,10 @@ def check(
 ) -> None:
     """Check certificates in FILES, and TLS servers. Exits with 1 if something is wrong or expires
     within 30 days."""
-    from etcdpilot.observing.certificates.certificate_files import ExpectedCertificate, check_file
+    from etcdpilot.observing.certificates.certificate_files import ExpectedCertificate, check_files
 
     expected = ExpectedCertificate(**options)
-    checked = [check_file(path, expected) for path in files]
+    checked = check_files(files, expected)
     trusted = expected.trusted
     handshakes = asyncio.run(connect_to_servers(urls, trusted, cert, cert_key)) if urls else []
     if not checked and not handshakes:
@@ -126,6 +126,8 @@ def file_lines(checked: CheckedFile) -> list[str]:
     for finding in checked.findings:
         lines.append(f"  {finding.severity.value} {finding.rule} {clean(finding.what)}")
         lines += [f"      {clean(shown(part))}" for part in (finding.why, finding.remedy) if part]
+    if not checked.is_signature_checked:
+        lines.append("  Not checked: whether the right CA has signed it. Name the CA's file too.")
     return lines or [f"{checked.file}: no certificate in it"]
 
 
@@ -152,5 +154,6 @@ def file_document(checked: CheckedFile) -> dict[str, Any]:
             }
             for facts in checked.certificates
         ],
+        "signature_checked": checked.is_signature_checked,
         "findings": [finding_document(finding) for finding in checked.findings],
     }

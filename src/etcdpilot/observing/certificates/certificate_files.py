@@ -1,7 +1,7 @@
 """Checks certificates in files of this machine."""
 
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -36,6 +36,7 @@ class CheckedFile:
     file: Path
     certificates: tuple[CertificateFacts, ...]
     findings: tuple[Finding, ...]
+    is_signature_checked: bool = True  # a CA has none to check
 
     @property
     def is_due(self) -> bool:
@@ -43,10 +44,22 @@ class CheckedFile:
         return any(finding.severity is not Severity.INFO for finding in self.findings)
 
 
-def check_file(path: Path, question: ExpectedCertificate) -> CheckedFile:
+def check_files(paths: Sequence[Path], question: ExpectedCertificate) -> list[CheckedFile]:
+    """Check each file. Unless a file of trusted CAs is given, the CAs among the files are."""
+    contents = [(path, read_bytes(path, PEM_FILE)) for path in paths]  # a pipe can be read once
+    if question.trusted and contents:
+        trusted = read_pem(question.trusted)
+    else:
+        texts = (clean_pem(saved, str(path)) for path, saved in contents)
+        trusted = b"".join(text for text in texts if read_certificates(text)[0].is_ca)
+    return [check_file(path, saved, question, trusted) for path, saved in contents]
+
+
+def check_file(
+    path: Path, saved: bytes, question: ExpectedCertificate, trusted: bytes
+) -> CheckedFile:
     """Check one file: its leaf with the chain in the file, or all authorities of a bundle.
     SpecError if it contains no certificate."""
-    saved = read_bytes(path, PEM_FILE)
     moment, text = datetime.now(UTC), clean_pem(saved, str(path))
     certificates = read_certificates(text)
     leaf, where = certificates[0], str(path)
@@ -57,9 +70,9 @@ def check_file(path: Path, question: ExpectedCertificate) -> CheckedFile:
             for finding in check_authority(authority, where, IssuedBy.UNKNOWN, moment)
         ]
         return CheckedFile(path, certificates, (*found, *saved_form(saved, where)))
-    use = _use(path, text, question)
+    use = _use(path, text, question, trusted)
     judged = check_certificate(leaf, use, moment)
-    return CheckedFile(path, certificates, (*judged, *saved_form(saved, where)))
+    return CheckedFile(path, certificates, (*judged, *saved_form(saved, where)), bool(trusted))
 
 
 def saved_form(saved: bytes, where: str) -> Iterator[Finding]:
@@ -76,7 +89,9 @@ def saved_form(saved: bytes, where: str) -> Iterator[Finding]:
     yield Finding("TLS-018", Severity.INFO, where, what, why, remedy)
 
 
-def _use(path: Path, text: bytes, question: ExpectedCertificate) -> CertificateContext:
+def _use(
+    path: Path, text: bytes, question: ExpectedCertificate, trusted: bytes
+) -> CertificateContext:
     key = question.key or key_beside(path)
     return CertificateContext(
         where=str(path),
@@ -84,7 +99,7 @@ def _use(path: Path, text: bytes, question: ExpectedCertificate) -> CertificateC
         purpose=Purpose(question.purpose) if question.purpose else purpose_of(path),
         addresses=question.hosts,
         sources=question.sources,
-        chain=chain(text, read_pem(question.trusted)) if question.trusted else None,
+        chain=chain(text, trusted) if trusted else None,
         key=_public_key(key) if key else None,
         key_mode=stat.S_IMODE(key.stat().st_mode) if key else None,
     )
