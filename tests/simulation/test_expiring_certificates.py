@@ -154,8 +154,9 @@ def test_an_api_server_beside_a_member_counts_if_it_uses_this_cluster(begin, is_
     user = begin(origin="adopted")
     authority = user.site.authority if is_ours else company.new_authority()
     certificate, _ = company.issue(authority, "api", lifetime=-timedelta(minutes=30))
+    manifest = API_SERVER if is_ours else API_SERVER.replace("127.0.0.1", "etcd.elsewhere.test")
     files = user.world.machines[HOSTS[0]].files
-    files["/etc/kubernetes/manifests/kube-apiserver.yaml"] = File(API_SERVER.encode())
+    files["/etc/kubernetes/manifests/kube-apiserver.yaml"] = File(manifest.encode())
     files["/etc/kubernetes/pki/apiserver-etcd-client.crt"] = File(certificate)
     assert ("apiserver-etcd-client.crt expired on" in user.type("doctor").text) is is_ours
     assert user.type(UPKEEP).code == int(is_ours)

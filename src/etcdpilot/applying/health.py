@@ -4,6 +4,10 @@ Every voter must answer a linearizable read, one key is written and deleted, and
 hold the same data. The key has a lease, so that an interrupted check leaves nothing behind.
 """
 
+from collections.abc import Sequence
+from contextlib import suppress
+
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.model.advice import Advice
@@ -11,10 +15,12 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.knowledge import Known, Unknown, known_values
+from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.health import Health, Proof, ProofOf
 from etcdpilot.model.state.member_state import DoesNotRead, majority
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
+from etcdpilot.observing.members.leader_calls import try_leader_calls
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ELECTION_LOOKS, ask
 
 PREFIX = "/etcdpilot/health/"
@@ -98,6 +104,31 @@ async def write_proof(connection: ClusterConnection, key: str) -> Proof:
     if deleted.deleted != 1:
         return Proof(WRITE, "", False, "the new key was already deleted")
     return Proof(WRITE, "", True)
+
+
+async def renewal_proofs(
+    connection: ClusterConnection, members: Sequence[MemberEvidence]
+) -> tuple[Proof, ...]:
+    """Grant a lease, and renew it at each voter. Without one, ask each for a time to live."""
+    client = connection.client()
+    try:
+        lease = await client.leases.grant(LEASE_SECONDS, timeout=PROOF_SECONDS)
+    except ClusterFailed as error:
+        failed = [
+            x for x in await try_leader_calls(connection, members) if x.checked and not x.holds
+        ]
+        return (
+            *failed,
+            Proof(ProofOf.LEASE, "the members", False, why_failed(error), checked=False),
+        )
+
+    async def renew(member: CoreClient, seconds: float) -> None:
+        await member.leases.renew_once(lease.id, timeout=seconds)
+
+    proofs = await try_leader_calls(connection, members, renew)
+    with suppress(ClusterFailed):  # it then expires
+        await client.leases.revoke(lease.id, timeout=PROOF_SECONDS)
+    return proofs
 
 
 def why_failed(error: ClusterFailed) -> Advice:

@@ -371,6 +371,12 @@ class ObjectStore(SnapshotStore):
             f"There are no credentials for {self.url}.", why=why, remedy=self.provider.how_to_log_in
         )
 
+    async def size_and_etag(self, name: str) -> tuple[int, str]:
+        """The ETag is empty if the store has none. NotThere if the file does not exist."""
+        async with self._failures(f"read {require_name(name)}"):
+            head = await self._head(name)
+        return int(head["size"]), head["e_tag"] or ""
+
     async def _is_there(self, name: str) -> bool:
         try:
             await self._head(name)

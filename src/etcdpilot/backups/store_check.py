@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, is_foreign, mark_verdict
 from etcdpilot.backups.interface import SnapshotStore, StoreFailed
 from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
+from etcdpilot.backups.stored_hash import proof_before_reading
 from etcdpilot.backups.stream.chains import MOST_DAMAGED, Chain, Chains
 from etcdpilot.backups.stream.segments import folder_of_chains, segment_name
 from etcdpilot.backups.v2_keys import with_v2_keys
@@ -35,6 +36,7 @@ class CheckedCopy:
     given_up: bool = False
     advice: Advice = ""
     is_missing: bool = False  # a whole store
+    proof: str = ""  # by which `doctor` knows the sound file again
 
     @property
     def where(self) -> str:
@@ -52,9 +54,11 @@ async def check_backup(
     stored, best = both.by_store[store], both.manifest(name)
     manifest, fault = stored.manifest(name), stored.damage.get(name)
     advice: Advice = ""
+    proof = ""
     if manifest is None or manifest.manifest_name in stored.without_snapshot:
         verdict = Verdict((fault or Fault(FaultKind.MISSING, "this store has no complete copy"),))
     else:
+        proof = await proof_before_reading(store, manifest)
         try:
             async with opened_backup(manifest, store, is_named=is_named, is_judged=True) as plain:
                 verdict = await with_v2_keys(await examine(plain), plain, store)
@@ -66,7 +70,7 @@ async def check_backup(
         if (verdict.was_read or not is_damage(verdict)) and not is_foreign(store, manifest):
             await mark_verdict(store, name, is_damaged=is_damage(verdict))
     if not is_damage(verdict):
-        return CheckedCopy(name, verdict, store, advice=advice)
+        return CheckedCopy(name, verdict, store, advice=advice, proof=proof)
     # Readers would take this snapshot with the manifest of the other store.
     if (
         best

@@ -57,6 +57,7 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
         "worst": finding_document(status.worst, cluster) if status.worst else None,
         "next_step": next_step_document(status.next_step, cluster),
         "running_change": change_document(status.change),
+        "has_unchecked_consumers": status.has_unseen_consumers,
     }
     if backups is not None and (backups.newest is not None or backups.wanted_every is not None):
         document["backups"] = backups_document(backups, cluster)

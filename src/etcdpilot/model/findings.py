@@ -67,6 +67,7 @@ class Finding:
     container: str = ""  # of the member in `where`
     # The question that it answers with no although the members work. It blocks no backup or repair.
     denies: HealthQuestion | None = None
+    consumer: str = field(default="", compare=False)  # the program that it keeps from connecting
     # Decisions read these, and never `remedy`.
     facts: FindingFacts = field(default=NO_FACTS, compare=False)
     deadline: datetime | None = field(default=None, compare=False)  # when it becomes an outage

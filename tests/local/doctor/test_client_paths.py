@@ -373,5 +373,5 @@ async def test_a_release_that_the_table_lacks_can_be_checked_as_advised(folder, 
         await ready(cluster)
         (command,) = doctor(folder, "--endpoints", cluster.endpoints[0])["VER-006"]["commands"]
         said = folder.run(*command["argv"][1:]).out
-        assert said.startswith("✓") and "Also checked: a write and all keys." in said
+        assert said.startswith("✓") and "Also checked: a write; a lease renewal at" in said
     copy.unlink()

@@ -16,7 +16,7 @@ from etcdpilot.console.findings.status import next_step_text, notes_text, quorum
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_events import side_notes
 from etcdpilot.diagnosing.summary.effects import effect_of, is_cause_unknown
-from etcdpilot.diagnosing.summary.questions import health_answers
+from etcdpilot.diagnosing.summary.questions import health_answers, is_data_uncompared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_MEMBER_ANSWERS, NO_QUORUM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
@@ -154,7 +154,7 @@ def footnote_lines(diagnosis: Diagnosis, reminders: Sequence[Finding]) -> Iterat
         yield "Also in the logs of the last hour:"
         yield from (wrapped("  ", clean(event)) for event in events)
     if deep := deep_checks(diagnosis):
-        yield f"Also checked: {' and '.join(deep)}."
+        yield f"Also checked: {'; '.join(deep)}."
     if diagnosis.unchecked:
         yield "Not checked:"
         yield from (f"  {gap}" for gap in folded_gaps(map(shown, diagnosis.unchecked)))
@@ -176,10 +176,13 @@ def folded_gaps(gaps: Iterable[str]) -> list[str]:
 
 
 def deep_checks(diagnosis: Diagnosis) -> list[str]:
-    """Name the checks that `--deep` has added: a write, and reading all keys."""
+    """Name the checks that `--deep` has added: a write, lease renewals, and reading all keys."""
     write, checks = diagnosis.evidence.write, []
     if write is not None and write.checked:
         checks.append("a write")
+        calls = diagnosis.evidence.leader_calls
+        if renewed := tuple(call.where for call in calls if call.checked):
+            checks.append(f"a lease renewal at {listed(renewed)}")
     if isinstance(diagnosis.evidence.contents, Known):
         checks.append("all keys")
     return checks
@@ -216,13 +219,19 @@ def headline(diagnosis: Diagnosis, health: HealthAnswers) -> str:
 
 
 def counted(diagnosis: Diagnosis) -> str:
-    """Count the findings by severity, as in "1 critical finding, 2 warnings"."""
+    """Count the findings by severity, as in "2 warnings", and say how far that can be trusted."""
     times = Counter(finding.severity for finding in diagnosis.findings)
     words = {Severity.CRITICAL: "critical finding", Severity.INFO: "note"}
     counts = [plural(times[each], words.get(each, each.value)) for each in Severity if times[each]]
-    if answers_of(diagnosis).overall is Overall.UNPROVEN:
-        counts.append("a check has failed")
-    return ", ".join(counts) or "nothing is wrong"
+    health = answers_of(diagnosis)
+    if health.overall is Overall.UNPROVEN:
+        return ", ".join((*counts, "a check has failed"))
+    if is_data_uncompared(diagnosis.evidence):
+        return f"{', '.join(counts) or 'no finding'}, but the members' data was not compared"
+    if counts:
+        return ", ".join(counts)
+    is_complete = all(each.reply is Reply.YES for each in health.answers.values())
+    return "nothing is wrong" if is_complete else "no finding in what was checked"
 
 
 def group_text(group: FindingGroup, diagnosis: Diagnosis) -> str:

@@ -82,11 +82,8 @@ def reminders_text(status: Status) -> str:
         lines.append(backups_text(status.backups))
     if status.has_unread_hosts and not status.is_bad:
         lines.append("  The files and disks of the hosts were not checked; `doctor` does that.")
-    if status.has_unseen_consumers:
-        check = "  Not every consumer answered. To check their certificates:  " + Command(
-            "pki status"
-        )
-        lines.append(shown(check))
+    if status.has_unseen_consumers and not status.is_bad:
+        lines.append("  The certificates of consumers on other hosts were not checked.")
     if status.backups and status.healthy:
         lines += [wrapped("! ", each.warning) for each in status.backups.missing_schedules]
     return "\n".join(lines)

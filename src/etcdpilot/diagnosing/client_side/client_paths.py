@@ -4,7 +4,6 @@ given: the HTTP gateway, the v2 API, and the client URLs in the member list."""
 from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.client_side.consumers import place
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
 from etcdpilot.diagnosing.members.options import options_of
 from etcdpilot.diagnosing.wording.option_edits import restart_with
@@ -21,6 +20,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import ClientApi, GatewayAnswer, GatewayState, Obstacle
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.state.client_addresses import place
 
 WHO = "etcdpilot and etcdctl use gRPC, which works. Patroni and APISIX use the gateway."
 STREAMS = "max-concurrent-streams"

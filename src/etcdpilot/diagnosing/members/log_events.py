@@ -5,11 +5,16 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.client_side.consumers import consumers_calling
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
 from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
+from etcdpilot.diagnosing.members.peer_calls import EFFECT, checks_on_host, peer_urls_of
+from etcdpilot.diagnosing.members.peers import pairs_apart
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.log_times import parse_time
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     CLIENT_REQUESTS_FAIL,
     FAULT_IN_LOG,
@@ -19,10 +24,12 @@ from etcdpilot.model.code_names import (
     NO_LEADER,
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
+    PEER_CALLS_FAIL,
+    REFUSED_CONSUMER,
     SLOW_DISK,
 )
 from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.log_events import LogEvent
 from etcdpilot.model.sentences import listed
@@ -36,6 +43,7 @@ PASSING = {"limits", "unit-ended", "systemd-oom-kill", "disk-fails", "disk-full"
 SEPARATING = {"certificates", "handshakes", "dns", "other-clusters"}
 
 UNREACHABLE = "peer-unreachable"
+WITHOUT_REASON = "rejected"  # a refusal that any check of a port can cause
 # These findings say that members do not work, and not why.
 SYMPTOMS = (NO_QUORUM, MEMBER_DOWN, NEVER_STARTED, NO_MEMBER_ANSWERS, NO_LEADER)
 REPEATED, RETURNING = 10, 3  # lines, and episodes
@@ -55,8 +63,10 @@ def is_notable(event: LogEvent) -> bool:
 def with_log_events(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """A line becomes the cause of an outage only if nothing else explains it: what the files and
     the hosts show is better evidence. `found` has the worst first."""
-    found = list(found)
-    for events in by_meaning(x for x in evidence.events if deserves_finding(x, evidence)):
+    present = [each for each in evidence.events if is_present_error(each, evidence)]
+    found = with_present_errors(found, present, evidence)
+    others = (each for each in evidence.events if each not in present)
+    for events in by_meaning(x for x in others if deserves_finding(x, evidence)):
         own = finding_for(events, evidence)
         members = {each.member for each in events}
         found = [
@@ -75,6 +85,113 @@ def with_log_events(found: Sequence[Finding], evidence: ClusterEvidence) -> list
             elections = [x.because_of(own, x.remedy) for x in found if x.rule == FREQUENT_ELECTIONS]
             found = [x for x in found if x.rule != FREQUENT_ELECTIONS] + elections
     return found
+
+
+def is_present_error(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Tell whether a peer or a known consumer fails to connect now, although all members work.
+
+    While a member does not work, or has just started, that explains such lines.
+    """
+    if not (event.repeats_now and event.count >= REPEATED and is_after_starts(event, evidence)):
+        return False
+    if event.entry == WITHOUT_REASON:
+        return False
+    members = members_of(evidence)
+    if not (members and all(standing(member, evidence).works for member in members)):
+        return False
+    return is_between_peers(event, evidence) or bool(refused_consumers(event, evidence))
+
+
+def is_between_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Tell whether a connection between two listed members has failed.
+
+    Similar lines come from strangers at the peer port, from clients on the host of a member, and
+    from a member's own gateway. So a line must name a peer, or the metrics must miss one.
+    """
+    if event.group == "other-clusters" or event.refused == "client":
+        return False
+    if not is_among(event, {*SEPARATING, UNREACHABLE}):
+        return False
+    is_from_peer = event.refused == "peer" and not event.hosts.isdisjoint(peer_hosts(evidence))
+    if is_from_peer or (not event.refused and named_peer_urls(event, evidence)):
+        return True
+    ids = {as_hex(each.entry.id) for each in members_of(evidence) if each.entry}
+    metrics = metrics_of(evidence).get(event.member)
+    misses_peer = metrics is not None and any(x in ids and not on for x, on in metrics.connected)
+    return misses_peer and not event.refused
+
+
+def named_peer_urls(event: LogEvent, evidence: ClusterEvidence) -> tuple[str, ...]:
+    """Return the peer URLs of other members that the line dials, or whose name it looks up."""
+    others = [each.name for each in members_of(evidence) if each.name != event.member]
+    words = {word.rstrip(":.") for word in re.split(r'[\s"/\\]+', event.example)}
+    return tuple(
+        url
+        for url in peer_urls_of(others, evidence)
+        if urlsplit(url).netloc in words
+        or (event.group == "dns" and urlsplit(url).hostname in words)
+    )
+
+
+def refused_consumers(event: LogEvent, evidence: ClusterEvidence) -> tuple[str, ...]:
+    """Name the known consumers at the addresses whose TLS handshakes the member refuses."""
+    if not (event.refused and is_among(event, SEPARATING)) or event.refused == "peer":
+        return ()
+    if event.entry == "peer-address":
+        return ()
+    return consumers_calling(event.member, event.hosts, evidence)
+
+
+def with_present_errors(
+    found: Sequence[Finding], events: Sequence[LogEvent], evidence: ClusterEvidence
+) -> list[Finding]:
+    """Add the errors of events that repeat now, after the other errors.
+
+    A line about a peer says more than the probe that has failed for it, and takes its place.
+    """
+    of_peers = [each for each in events if is_between_peers(each, evidence)]
+    has_faulty_file = any(finding.consumer for finding in found)  # which says more than a line
+    of_consumers = [] if has_faulty_file else [each for each in events if each not in of_peers]
+    errors = [refused_consumer(alike, evidence) for alike in by_meaning(of_consumers)]
+    apart = {member.name for pair in pairs_apart(evidence) for member in pair}
+    logging = {each.member for each in of_peers} - apart
+    for member in sorted(logging):
+        errors.append(failing_peer_calls([x for x in of_peers if x.member == member], evidence))
+    rest = [x for x in found if x.rule != PEER_CALLS_FAIL or x.where not in logging]
+    return sorted((*rest, *errors), key=lambda finding: finding.severity.rank)
+
+
+def failing_peer_calls(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
+    """Report the events of one member. Its log has causes before their consequences."""
+    event = events[0]
+    urls = tuple(dict.fromkeys(url for x in events for url in named_peer_urls(x, evidence)))
+    return Finding(
+        PEER_CALLS_FAIL,
+        Severity.ERROR,
+        event.member,
+        f"The member works, but connections with a peer fail now: {event.meaning}.",
+        f"{EFFECT} {course_of(events)} The log says: {event.example}",
+        checks_on_host(event.member, urls) if urls else event.todo,
+        denies=HealthQuestion.SERVICE,
+    )
+
+
+def refused_consumer(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
+    """Report the events of one meaning, in which members refuse known consumers."""
+    names = tuple(dict.fromkeys(x for each in events for x in refused_consumers(each, evidence)))
+    return Finding(
+        REFUSED_CONSUMER,
+        Severity.ERROR,
+        logged_by(events),
+        f"TLS handshakes from the address of {listed(names)} fail now: {events[0].meaning}.",
+        f"{course_of(events)} The log says: {events[0].example}",
+        Remedy(
+            "Correct the certificate and the CA file that it uses. To check its certificate:",
+            Command("pki status"),
+            "If both are right, restart it. If it works, look for another client on its host.",
+        ),
+        denies=HealthQuestion.CLIENTS,
+    )
 
 
 def is_milder(finding: Finding, members: set[str]) -> bool:
@@ -176,7 +293,7 @@ def side_notes(findings: Sequence[Finding], evidence: ClusterEvidence) -> Iterat
             continue
         frequent = (x for x in events if x.count >= REPEATED or x.entry == "late-heartbeat")
         if events[0].ends_process or any(is_after_starts(each, evidence) for each in frequent):
-            yield f"{members_of(events)}: {events[0].meaning}. {course_of(events)}"
+            yield f"{logged_by(events)}: {events[0].meaning}. {course_of(events)}"
 
 
 def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
@@ -202,10 +319,10 @@ def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Findin
     )
     severity = Severity.ERROR if keeps_returning else Severity.WARNING
     why = f"{course_of(events)} The log says: {event.example}"
-    return Finding(rule, severity, members_of(events), what, why, remedy)
+    return Finding(rule, severity, logged_by(events), what, why, remedy)
 
 
-def members_of(events: Sequence[LogEvent]) -> str:
+def logged_by(events: Sequence[LogEvent]) -> str:
     return listed(tuple(sorted({each.member for each in events})))
 
 

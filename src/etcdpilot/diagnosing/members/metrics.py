@@ -28,8 +28,9 @@ def refused_requests(evidence: ClusterEvidence) -> Iterator[Finding]:
     for (code, method), count in refused.most_common():
         if not is_failure(code, method):
             continue
-        # Each of our looks sends a read beside its Status, also to learners and without a login.
-        of_clients = count - received["Status"] if method == "Range" else count
+        # Each of our looks sends these beside its Status, also to learners and without a login.
+        is_ours_too = method in ("Range", "LeaseTimeToLive")
+        of_clients = count - received["Status"] if is_ours_too else count
         if of_clients < max(MANY_DENIALS, minutes / (24 * 60)):
             continue
         is_frequent = of_clients >= max(MANY_REFUSALS, minutes, REFUSED_SHARE * received[method])

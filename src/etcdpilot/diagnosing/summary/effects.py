@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.diagnosing.summary.questions import OF_DIFFERENT_DATA, why_nothing_is_known
-from etcdpilot.model.code_names import NO_LEADER, NO_QUORUM, UNKNOWN_CRASH
+from etcdpilot.model.code_names import NO_LEADER, NO_QUORUM, PEER_CALLS_FAIL, UNKNOWN_CRASH
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswers, Reply
@@ -34,6 +34,8 @@ def effect_of(evidence: ClusterEvidence, health: HealthAnswers) -> str:
     failed = tuple(name for name, each in standings_of_voters(evidence).items() if each.has_failed)
     if failed and quorum.holds:
         return f"serves without {listed(failed)}"
+    if PEER_CALLS_FAIL in service.rules:
+        return "serves, but not every member reaches its peers"
     denied = (x for x in BESIDE_SERVICE if health.answers[x].reply is Reply.NO)
     return next((BESIDE_SERVICE[each] for each in denied), "")
 

@@ -10,6 +10,7 @@ from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.backups import HashResult
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 
@@ -45,11 +46,28 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield f"the last hour in the log of {names}: " + gap
     yield from event_gaps(evidence)
     yield from evidence.unseen_certificates
+    yield from backup_gaps(evidence)
     yield from with_pod_gaps(host_gaps(evidence), evidence)
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
     if answering:
         yield from deep_gaps(evidence)
+
+
+def backup_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
+    """Name the command that reads the newest backup, if its file was not hashed."""
+    backups = evidence.desired.backups if evidence.desired else None
+    if not (backups and backups.newest and backups.newest_hash):
+        return
+    if backups.newest_hash.result is HashResult.UNREAD:
+        where, verify = backups.newest.where, Command("backup verify latest")
+        store, is_in_store, _ = where.partition(f"/{backups.newest.name}")
+        settings = evidence.wanted.backup if evidence.wanted else None
+        if not is_in_store:
+            verify = Command("doctor --deep")
+        elif not (settings and any(each.store.startswith(store) for each in settings.stores)):
+            verify = verify.option("--store", store)
+        yield f"the file of the newest backup: {backups.newest_hash.why}; " + verify
 
 
 def event_gaps(evidence: ClusterEvidence) -> Iterator[str]:
@@ -92,6 +110,9 @@ def deep_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield f"the leases: {lack or 'this user may not list them'}"
     if write is not None and not write.checked:
         yield "a write: " + write.why
+    for call in evidence.leader_calls:
+        if not call.checked:
+            yield f"the leases of {call.where}: " + call.why
 
 
 def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Advice]:

@@ -26,11 +26,13 @@ from etcdpilot.model.code_names import (
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
     NO_RECENT_BACKUP,
+    PEER_CALLS_FAIL,
     SPLIT_BRAIN,
 )
 from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, against
 from etcdpilot.model.sentences import listed
@@ -91,9 +93,11 @@ def service_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.not_checked("a quorum serves, but this user may not see its state")
     if isinstance(evidence.alarms, Unknown):
         return unanswered("all voters serve, but the alarms were not read", evidence.alarms)
+    if failed := tuple(x.where for x in evidence.leader_calls if x.checked and not x.holds):
+        return HealthAnswer.in_doubt(f"all voters read, but leases fail at {listed(failed)}")
     if len(voters) == 1:
         return HealthAnswer.yes("the only voter serves, without an alarm")
-    if any(voters.keys() <= group.keys() for group in comparable(digests_in(evidence))):
+    if not is_data_uncompared(evidence):
         return HealthAnswer.yes(f"all {len(voters)} voters serve the same data, without an alarm")
     what = "all voters serve, but their data was not compared"
     for member in evidence.members:
@@ -102,16 +106,23 @@ def service_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     return HealthAnswer.in_doubt(f"{what}: their hashes are of different revisions")
 
 
+def is_data_uncompared(evidence: ClusterEvidence) -> bool:
+    """Tell whether there are several voters, and their data was not compared at one revision."""
+    voters = standings_of_voters(evidence).keys()
+    groups = comparable(digests_in(evidence))
+    return len(voters) > 1 and not any(voters <= group.keys() for group in groups)
+
+
 def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer | None:
     """Return a no with its reason if the evidence proves that the cluster does not serve fully.
 
-    The reasons are different data, an alarm, a failed voter, no quorum, or a failed test write.
-    Without such proof, return None.
+    The reasons are different data, an alarm, a failed voter, no quorum, a failed test write, or a
+    member that cannot call a peer. Without such proof, return None.
     """
 
     def errors(*rules: str) -> list[Finding]:
-        """Return the findings that speak against the service, with the errors of these rules."""
-        return against(HealthQuestion.SERVICE, findings, rules)
+        """Return the errors of these rules."""
+        return [each for each in findings if each.rule in rules and each.severity.is_bad]
 
     quorum = quorum_of(evidence)
     if faults := errors(*OF_DIFFERENT_DATA):
@@ -135,6 +146,9 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.no("no quorum", faults)
     if faults := errors(FAILED_WRITE):
         return HealthAnswer.no("a test write has failed", faults)
+    if faults := errors(PEER_CALLS_FAIL):
+        names = listed(tuple(dict.fromkeys(each.where for each in faults)))
+        return HealthAnswer.no(f"not fully, because connections to peers fail at {names}", faults)
     return None
 
 
@@ -162,7 +176,8 @@ def unanswered(what: str, cause: Unknown) -> HealthAnswer:
 def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
     """Answer whether the cluster could be restored from a backup.
 
-    A yes needs a verified backup that is as recent as the cluster file asks, and is still there.
+    A yes needs a verified backup that is as recent as the cluster file asks, and whose stored
+    file has the SHA-256 of its manifest.
     """
     if failed_drills := against(HealthQuestion.RESTORE, findings):
         return HealthAnswer.no("the last test of its backups has failed", failed_drills)
@@ -197,12 +212,30 @@ def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return no(f"only from a backup that is {age} old", NO_RECENT_BACKUP)
     if backups.predates_restore and backups.wanted_every is not None:
         return no("only from a backup that is older than the last restore", NO_RECENT_BACKUP)
-    if backups.is_newest_present is False:
-        return HealthAnswer.not_checked(f"this machine does not have the backup {newest.where}")
     outdated = ", from before the last restore" if backups.predates_restore else ""
-    proof = f"the newest verified backup is {age} old, at revision {newest.revision}{outdated}"
-    if backups.is_newest_present is None and not quorum_of(evidence).holds:
+    facts = f"the newest verified backup is {age} old, at revision {newest.revision}{outdated}"
+    if backups.newest_hash is None and not quorum_of(evidence).holds:
         # A mount can hang, so no store is read during an outage, when a wrong yes costs most.
-        return HealthAnswer.not_checked(f"no store is read without quorum; {proof}")
-    unread = "" if backups.is_newest_present else "; its store was not read now"
-    return HealthAnswer.yes(proof + unread)
+        return HealthAnswer.not_checked(f"no store is read without quorum; {facts}")
+    check = backups.newest_hash or HashCheck(HashResult.UNREAD, "no store was read")
+    damage = [finding for finding in findings if finding.rule == DAMAGED_BACKUP]
+    return answer_by_hash(check, newest.where, facts, damage)
+
+
+def answer_by_hash(
+    check: HashCheck, where: str, facts: str, damage: Sequence[Finding]
+) -> HealthAnswer:
+    """Answer by the stored file of the newest backup, which is recent enough."""
+    match check.result:
+        case HashResult.MATCHES:
+            return HealthAnswer.yes(f"{facts}; its SHA-256 matches")
+        case HashResult.UNCHANGED:
+            return HealthAnswer.yes(f"{facts}; it is unchanged since its SHA-256 matched")
+        case HashResult.DIFFERS:
+            return HealthAnswer.no("the newest backup is damaged", damage)
+        case HashResult.MISSING if where.startswith(("/", "file:")):
+            return HealthAnswer.not_checked(f"this machine does not have the backup {where}")
+        case HashResult.MISSING:
+            return HealthAnswer.no("the newest backup or its manifest is missing in its store")
+        case HashResult.UNREAD:
+            return HealthAnswer.not_checked(f"{facts}, but it was not hashed: {check.why}")

@@ -16,6 +16,7 @@ from etcdpilot.model.code_names import (
     AUTH_WITHOUT_PASSWORD,
     BAD_CONTAINER_SETTING,
     CERTIFICATE_NOT_LOADED,
+    CLIENT_REQUESTS_FAIL,
     CONTRADICTING_OPTION,
     DISK_FAULT,
     FAILING_HEALTH_CHECK,
@@ -30,6 +31,7 @@ from etcdpilot.model.code_names import (
     OPTIONS_REJECTED,
     PARKED_CONTROL_PLANE,
     PEERS_BLOCKED,
+    REFUSED_CONSUMER,
     SECOND_MANIFEST,
     SERVICE_NOT_ENABLED,
     TLS_PREFIX,
@@ -51,6 +53,7 @@ IN_THE_WAY = {
     PEERS_BLOCKED: "a firewall blocks a client port",
     FAILING_HEALTH_CHECK: "a health check or readiness probe fails",
     PARKED_CONTROL_PLANE: "the control plane of Kubernetes is stopped",
+    REFUSED_CONSUMER: "the members refuse a consumer",
     AUTH_WITHOUT_PASSWORD: "etcd wants a password that its release does not have",
 }
 OF_LOSS = (
@@ -87,6 +90,9 @@ def weakest(answers: Mapping[str, HealthAnswer]) -> HealthAnswer:
 
 def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
     """Answer whether clients can reach every voter at the URLs that it advertises."""
+    if refusals := [finding for finding in findings if finding.consumer]:
+        programs = listed(tuple(dict.fromkeys(each.consumer for each in refusals)))
+        return HealthAnswer.no(f"the members refuse the certificate of {programs}", refusals)
     if faults := against(HealthQuestion.CLIENTS, findings, OF_ADDRESSES):
         reason = IN_THE_WAY.get(faults[0].rule, "an address or API that clients use does not work")
         return HealthAnswer.no(reason, faults)
@@ -97,7 +103,15 @@ def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.in_doubt("gRPC works, but the HTTP gateway fails")
     if GATEWAY_NOT_SERVED in warned and answer.reply is Reply.YES:
         return HealthAnswer.not_checked("gRPC works, but clients of the HTTP gateway would fail")
+    if answer.reply is Reply.YES and is_refusing_callers(findings, evidence):
+        return HealthAnswer.not_checked("the URLs work, but a client is refused, and may be yours")
     return answer
+
+
+def is_refusing_callers(findings: Sequence[Finding], evidence: ClusterEvidence) -> bool:
+    """Tell whether a finding reports refused handshakes of a client, which may still go on."""
+    is_reported = any(finding.rule == CLIENT_REQUESTS_FAIL for finding in findings)
+    return is_reported and any(event.refused and not event.is_over for event in evidence.events)
 
 
 def access_to_member(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
@@ -191,7 +205,7 @@ def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.no("a service is not enabled, so a reboot leaves it down", disabled)
     if not (evidence.hosts or evidence.installed):
         return HealthAnswer.not_checked("files and volumes cannot be read through endpoints")
-    errors = [finding for finding in findings if finding.severity.is_bad]
+    errors = [finding for finding in findings if finding.severity.is_bad and not finding.consumer]
     of_files = (each for each in errors if each.where != ISSUED and each.rule.startswith(OF_FILES))
     isolating = (error for error in errors if error.isolates)
     fault = next(of_files, None) or next(isolating, None)

@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
+
+import grpc.aio
+
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.keep_alive import KeptLease
+from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, lease_id
-from etcdpilot.etcd.transport.calls import Part
+from etcdpilot.etcd.transport.calls import Part, TryFailed
+from etcdpilot.etcd.transport.failures import error_of
 from etcdpilot.etcd.transport.methods import (
     LEASE_GRANT,
+    LEASE_KEEP_ALIVE,
     LEASE_LEASES,
     LEASE_REVOKE,
     LEASE_TIME_TO_LIVE,
@@ -49,6 +56,25 @@ class Leases(Part):
         `repeat`, this may also be raised when this call itself has ended it."""
         request = pb.LeaseRevokeRequest(id=one_lease(lease, lease_id))
         await self._calls.unary(LEASE_REVOKE, request, timeout, repeat=repeat)
+
+    async def renew_once(self, lease: int | HasLeaseId, *, timeout: float | None = None) -> int:
+        """Renew a lease at one member, without a retry. Return its new time to live, or 0 if it
+        has ended."""
+        call = LEASE_KEEP_ALIVE.name
+        try:
+            async with (
+                asyncio.timeout(self._calls.timeout if timeout is None else timeout),
+                self._calls.stream(self._calls.current, LEASE_KEEP_ALIVE) as stream,
+            ):
+                await stream.write(pb.LeaseKeepAliveRequest(id=lease_id(lease)))
+                answer = await stream.read()
+        except TryFailed as failed:
+            raise error_of(call, (failed.failure,), changes_something=False) from None
+        except TimeoutError:
+            raise Unavailable(call, "The renewal of a lease was not answered in time.") from None
+        if answer is grpc.aio.EOF:
+            raise Unavailable(call, "The member has closed the stream of renewals.")
+        return max(0, int(answer.ttl))
 
     async def time_to_live(
         self,

@@ -116,6 +116,12 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "etcd may serve, but Kubernetes does not work on this node.",
         "Run the interrupted command again. If there is none, move the manifests back.",
     ),
+    "CONS-019": Explanation(
+        "The TLS handshakes of a consumer fail now",
+        "A member keeps logging failed handshakes from the address of a program that uses the cluster.",
+        "etcd serves, but that program cannot use it.",
+        "Check its certificate with `etcdpilot pki status`, and the CA file that it trusts. Then restart it.",
+    ),
     "AUTH-007": Explanation(
         "A volume has authentication on, but its release has no password",
         "The chart was installed without a password over the claim of an earlier release. etcd keeps users in its data.",

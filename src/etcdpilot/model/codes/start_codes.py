@@ -27,6 +27,13 @@ START_CODES: dict[str, Explanation] = {
         "The member stays down after the next crash, reboot or upgrade.",
         "Leave it running, and correct what the finding names.",
     ),
+    "CLU-085": Explanation(
+        "A member works, but cannot connect to a peer",
+        "It answers reads, but no request about a lease, which it must pass on to the leader. Or its log shows that "
+        "connections with a peer fail now. The usual cause is a name that does not resolve on its host.",
+        "Its clients lose their leases and locks, and the cluster may not survive the next failure.",
+        "Check DNS, the firewall and the peer certificates where the member runs. Its log has the reason.",
+    ),
     "DATA-023": Explanation(
         "The next start of a working member would be without its data",
         "Its data is inside its container, in memory or below /tmp. Or its files now name another directory or volume.",

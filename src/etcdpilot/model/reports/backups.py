@@ -1,6 +1,7 @@
 """What `status` and `doctor` know of the backups of a cluster."""
 
 from datetime import timedelta
+from enum import Enum, auto
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -29,6 +30,22 @@ class MissingSchedule:
         return f"{self.what} Run: " + self.command
 
 
+class HashResult(Enum):
+    MATCHES = auto()
+    UNCHANGED = auto()  # since it last matched
+    DIFFERS = auto()
+    MISSING = auto()
+    UNREAD = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class HashCheck:
+    """How the stored file of a backup compares with its manifest, or `why` it was not read."""
+
+    result: HashResult
+    why: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Backups:
     """The newest verified backup, and the schedule."""
@@ -45,7 +62,7 @@ class Backups:
     by_operator: bool = False  # the operator for Kubernetes takes them, not a timer
     damage: tuple[tuple[str, str], ...] = ()  # the URL of each damaged copy, and what is wrong
     missing_stores: tuple[str, ...] = ()  # their URLs; only `doctor` looks for them
-    is_newest_present: bool | None = None  # only `doctor` looks, and only in a directory
+    newest_hash: HashCheck | None = None  # only `doctor` reads the stored file
     predates_restore: bool = False  # the newest is from before the last restore or recovery
     may_be_fork: bool = False  # the cluster from which this one was restored may still run
 

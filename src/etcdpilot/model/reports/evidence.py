@@ -351,6 +351,7 @@ class ClusterEvidence:
     admission: ClientAdmission = UNKNOWN_ADMISSION
     contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
     write: Proof | None = None  # and tests a write
+    leader_calls: tuple[Proof, ...] = ()  # by voter: whether it answers a request about a lease
     space: SpaceForecast | None = None  # of a full database, which only `repair` measures
     installed: tuple[InstalledMember, ...] = ()  # without a cluster file: on hosts that were read
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started

@@ -25,6 +25,12 @@ class LogEvent:
     refused: str  # "client", "peer" or "caller", if the member has turned one away
     hosts: frozenset[str]  # the addresses that its lines name
     follows: frozenset[str]  # the entries in the same log that can have caused it
+    repeats_now: bool = False  # its last line is so recent that the next one is still due
+
+    @property
+    def kind(self) -> tuple[str, str, str]:
+        """Return what the same event has in a later reading of the log."""
+        return self.entry, self.meaning, self.refused
 
 
 @dataclass(frozen=True, slots=True)

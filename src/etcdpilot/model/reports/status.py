@@ -90,13 +90,14 @@ class Status:
     undiagnosed: str = ""  # why there are none from a diagnosis, although it was begun
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
     inquiry: Inquiry | None = None  # what was seen of members that gave no status
-    has_unseen_consumers: bool = False  # their certificates are on hosts that did not answer
+    has_unseen_consumers: bool = False  # their certificates are on hosts that were not read
     shared_options: tuple[tuple[str, str], ...] = ()  # for a member that waits to be started
     installed: tuple[InstalledMember, ...] = ()  # likewise
     diagnosis: Diagnosis | None = None  # if the answers gave cause for one
     next_step: NextStep | None = None
     stopped: tuple[str, ...] = ()  # by `member stop`
     change: RunningChange | None = None
+    fails_leases: bool = False  # a member reads, but leaves requests about leases unanswered
     has_unread_hosts: bool = False  # `doctor` would log in to them
 
     @property

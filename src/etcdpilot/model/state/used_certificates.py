@@ -1,7 +1,10 @@
 """Files of certificates that etcdpilot has not written, and that a member or a client reads."""
 
+from __future__ import annotations
+
 import posixpath
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.libs import pem
@@ -29,6 +32,18 @@ class UsedCertificate:
     content: Known[bytes] | Unknown
     is_vital: bool = True  # members or etcdpilot cannot connect without it
     key_mode: int | None = None  # of the file with its key, if that was read
+    # Each of these files of CAs must accept it. Empty: none checks it, or that is not known.
+    authorities: tuple[bytes, ...] = ()
+    is_of_consumer: bool = False
+    endpoints: tuple[str, ...] = ()  # of that consumer, if its settings name them
+
+    @staticmethod
+    def of_consumer(
+        path: str, program: str, content: Known[bytes] | Unknown, endpoints: tuple[str, ...] = ()
+    ) -> UsedCertificate:
+        """Describe the client certificate of a program that may use the cluster."""
+        file = UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
+        return replace(file, is_of_consumer=True, endpoints=endpoints)
 
     def has_expired(self, now: datetime) -> bool:
         """Whether the first certificate has."""

@@ -4,6 +4,7 @@ too, so nothing is parsed."""
 
 import os
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
@@ -31,6 +32,7 @@ class CertificatesHere:
     of_consumers: tuple[UsedCertificate, ...]
     kubeadm_directory: str = ""  # if kubeadm can renew the certificates in it
     renewal: Advice = ""  # if another manager renews them
+    client_urls: tuple[str, ...] = ()  # at which its members listen
 
 
 def certificates_here(
@@ -42,17 +44,20 @@ def certificates_here(
     for name, machine in machines.items():
         etcds = [each for each in installed if each.machine is machine]
         directory = next(filter(None, map(kubeadm_directory, etcds)), "")
+        client_cas = cas_of(etcds or installed, "trusted-ca-file")
+        consumers = [file for each in etcds for file in of_api_server(each, directory)]
+        by_path = {each.path: each for each in (*consumers, *of_consumers_on(machine))}
         files = [*given(own)] if name == ((own and own.machine) or THIS_MACHINE) else []
-        files += [file for each in etcds for file in of_member(each, directory)]
-        paths = {each.path for each in files}
+        files += [file for each in etcds for file in of_member(each, directory, installed)]
         has_key = directory and "ca.key" in machine.names(f"{directory}/etcd")
         found.append(
             CertificatesHere(
                 name,
                 tuple(files),
-                tuple(each for each in of_consumers_on(machine) if each.path not in paths),
+                tuple(replace(each, authorities=client_cas) for each in by_path.values()),
                 directory if has_key else "",
                 "" if directory else manager_of(etcds).renewal,
+                tuple(url for each in etcds for url in each.urls("listen-client-urls")),
             )
         )
     if own is not None and not own.machine and THIS_MACHINE not in machines:
@@ -78,18 +83,40 @@ def kubeadm_directory(etcd: InstalledMember) -> str:
     return kubeadm.directory_of(etcd.path("cert-file")) if is_static_pod else ""
 
 
-def of_member(etcd: InstalledMember, kubeadm_directory: str) -> Iterator[UsedCertificate]:
+def cas_of(etcds: Sequence[InstalledMember], option: str) -> tuple[bytes, ...]:
+    """Read the distinct files of CAs that these members name in this option."""
+    paths = ((each.machine, each.path(option)) for each in etcds)
+    contents = (read(machine, os.path.normpath(path)) for machine, path in paths if path)
+    return tuple(dict.fromkeys(each.value for each in contents if isinstance(each, Known)))
+
+
+def of_member(
+    etcd: InstalledMember, kubeadm_directory: str, installed: Sequence[InstalledMember]
+) -> Iterator[UsedCertificate]:
+    """Read the files that its options name, and the certificate of kubeadm's health checks.
+
+    Its peer certificate needs the CA of any member. A host with its own CA has another finding.
+    """
+    has_peers = len(installed) > 1 or "," in etcd.options.get("initial-cluster", "")
+    peer_cas = b"".join(cas_of(installed, "peer-trusted-ca-file")) if has_peers else b""
     for path, purpose in named_files(etcd.options, etcd.directory):
-        yield UsedCertificate(path, purpose, etcd.where, read(etcd.machine, path))
+        file = UsedCertificate(path, purpose, etcd.where, read(etcd.machine, path))
+        is_checked = purpose is Purpose.PEER and peer_cas
+        yield replace(file, authorities=(peer_cas,)) if is_checked else file
+    path = f"{kubeadm_directory}/{kubeadm.HEALTH_CHECK}"
+    if kubeadm_directory and (content := read(etcd.machine, path)) is not MISSING:
+        file = UsedCertificate(path, Purpose.CLIENT, "health checks", content, is_vital=False)
+        yield replace(file, authorities=cas_of((etcd,), "trusted-ca-file"))
+
+
+def of_api_server(etcd: InstalledMember, kubeadm_directory: str) -> Iterator[UsedCertificate]:
+    """Read the certificate that the manager of this member has issued for its API server."""
     if name := etcd.manager.client_certificate:
         path = os.path.normpath(f"{etcd.path('trusted-ca-file')}/../{name}")
-        content = read(etcd.machine, path)
-        yield UsedCertificate(path, Purpose.CLIENT, "kube-apiserver", content, is_vital=False)
-    clients = {kubeadm.HEALTH_CHECK: "health checks", kubeadm.API_SERVER: "kube-apiserver"}
-    for name, user in clients.items() if kubeadm_directory else ():
-        path = f"{kubeadm_directory}/{name}"
-        if (content := read(etcd.machine, path)) is not MISSING:
-            yield UsedCertificate(path, Purpose.CLIENT, user, content, is_vital=False)
+        yield UsedCertificate.of_consumer(path, "kube-apiserver", read(etcd.machine, path))
+    path = f"{kubeadm_directory}/{kubeadm.API_SERVER}"
+    if kubeadm_directory and (content := read(etcd.machine, path)) is not MISSING:
+        yield UsedCertificate.of_consumer(path, "kube-apiserver", content)
 
 
 def of_consumers_here(listed: Collection[str] = ()) -> Iterator[UsedCertificate]:
@@ -103,7 +130,7 @@ def of_consumers_on(
     for consumer in consumers_in(machine.name, files_on(machine)):
         if (path := consumer.certificate) and consumer.file not in listed:
             content = read(machine, path)
-            yield UsedCertificate(path, Purpose.CLIENT, consumer.program, content, is_vital=False)
+            yield UsedCertificate.of_consumer(path, consumer.program, content, consumer.endpoints)
 
 
 def read(machine: MachineAccess, path: str) -> Known[bytes] | Unknown:

@@ -36,9 +36,10 @@ from etcdpilot.model.reports.certificate_rows import (
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.state.client_addresses import ClientAddresses
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE, of_consumers_here
 from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
@@ -46,7 +47,7 @@ from etcdpilot.observing.certificates.consumer_certificates import (
 )
 from etcdpilot.observing.certificates.host_certificates import CertificateInput, Shown, collect_host
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
-from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
+from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     CollectedCertificate,
@@ -95,10 +96,11 @@ async def look_at_certificates(
             collected += collect_absent(name, inputs)
         elif isinstance(host.value.original, Unknown):
             collected += collect_shown(name, inputs)
+    client_cas = client_cas_on(looked, wanted)
     for consumer, file in zip(consumers, of_consumers, strict=True):
-        collected += collect_listed_consumer(consumer, file, inputs)
+        collected += collect_listed_consumer(consumer, file, client_cas, inputs)
     if wanted.encrypted and not wanted.tls.issuer.renews_on_hosts:  # theirs are among the files
-        collected += await collect_unlisted_consumers(looked, hosts, trusted, inputs)
+        collected += await collect_unlisted_consumers(looked, hosts, client_cas, inputs)
     report = judge_certificates(wanted.name, collected, now)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
     if wanted.tls.issuer.signers and recorded.rotation is None:
@@ -151,17 +153,55 @@ def once_reachable(place: str, inputs: CertificateInput) -> Remedy:
     )
 
 
+def client_cas_on(looked: Hosts, wanted: ClusterSpec) -> tuple[bytes, ...]:
+    """Join the files of CAs with which the members check their clients. Empty: none was read.
+
+    A member whose file lacks a CA of the others has its own finding.
+    """
+    if wanted.adopted and not wanted.adopted.client_certificates:
+        return ()
+    contents = []
+    for name, host in known_values(looked).items():
+        if isinstance(host.original, Known):
+            contents += [each.content for each in host.original.value if each.purpose is None][:1]
+        elif file := host.file(wanted.certificate_paths(wanted.member(name)).client_ca):
+            contents.append(certificates_in(file.text.encode(errors="surrogateescape")))
+    joined = b"".join(dict.fromkeys(each.value for each in contents if isinstance(each, Known)))
+    return (joined,) if joined else ()
+
+
+def addresses_from(host: str, inputs: CertificateInput) -> ClientAddresses:
+    """Return where the programs on this host reach the cluster. Empty stands for this machine."""
+    wanted = inputs.wanted
+    urls: list[str] = []
+    local: list[str] = []
+    for member in wanted.members:
+        urls += (*member.advertise_client_urls, *member.listen_client_urls)
+        is_here = not (host or wanted.abilities.has_separate_machines)
+        if is_here or host in (member.host, *member.addresses):
+            local += member.listen_client_urls
+    servers = (x for (_, purpose), x in inputs.shown.items() if purpose == Purpose.SERVER.value)
+    names = [*wanted.tls.extra_names, *(name for each in servers for name in each.hosts)]
+    return ClientAddresses.of(urls, local, names)
+
+
 def collect_listed_consumer(
-    consumer: ConsumerSpec, file: UsedCertificate | Unknown, inputs: CertificateInput
+    consumer: ConsumerSpec,
+    file: UsedCertificate | Unknown,
+    client_cas: tuple[bytes, ...],
+    inputs: CertificateInput,
 ) -> list[Collected]:
+    """Collect its certificate. While its settings name another cluster, only the dates count."""
     if isinstance(file, Unknown):
         return [(consumer.title, file.why), *collect_last_seen(consumer.title, inputs)]
     remedy = issue_again(inputs.issuer, ailment=DRIFT) if inputs.wanted.issues_certificates else ""
+    is_ours = not file.endpoints or addresses_from(consumer.host, inputs).are_among(file.endpoints)
+    file = replace(file, authorities=client_cas if is_ours else (), is_of_consumer=is_ours)
     return list(collect_used(consumer.title, (file,), remedy=remedy))
 
 
 async def collect_unlisted_consumers(
-    looked: Hosts, hosts: ClusterHosts, trusted: bytes, inputs: CertificateInput
+    looked: Hosts, hosts: ClusterHosts, client_cas: tuple[bytes, ...], inputs: CertificateInput
 ) -> list[Collected]:
     """Collect those of programs that are found on the hosts of members, or on this machine."""
     wanted = inputs.wanted
@@ -183,8 +223,9 @@ async def collect_unlisted_consumers(
         remedy = DRIFT.fix("List its client under `consumers` in the cluster file, and renew it")
     collected: list[Collected] = []
     for place, files in places.items():
-        ours = [file for file in files if not is_of_another_cluster(file, trusted)]
-        collected += collect_used(place, ours, remedy=remedy)
+        addresses = addresses_from(wanted.member(place).host if place in reached else "", inputs)
+        checked = (replace(file, authorities=client_cas) for file in files)
+        collected += collect_consumers(place, checked, addresses, remedy=remedy)
     return collected
 
 

@@ -2,6 +2,7 @@
 those that are found on the hosts of members or on this machine."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.model.errors import HostFailed, Refused
@@ -14,6 +15,7 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
 from etcdpilot.observing.installed.consumers import consumers_in
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
+from etcdpilot.rendering.consumer_settings import read_settings
 
 # Read together with the settings, which saves a round trip if these name it.
 LIKELY = f"{kubeadm.USUAL_DIRECTORY}/{kubeadm.API_SERVER}"
@@ -39,7 +41,16 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
                 files = await host.look((path,), (path,))
     except (HostFailed, Refused) as error:
         return Unknown(error.summary)
-    return of_client(path, consumer.program.value, files)
+    return of_client(path, consumer.program.value, files, named_endpoints(consumer, files))
+
+
+def named_endpoints(consumer: ConsumerSpec, files: Iterable[FileObservation]) -> tuple[str, ...]:
+    """Return the URLs in its settings, or none if they do not show any."""
+    text = next((file.text for file in files if file.path == consumer.file), "")
+    with suppress(ValueError):
+        if settings := read_settings(consumer.program, text):
+            return tuple(url for url in settings.urls if "://" in url)
+    return ()
 
 
 async def of_consumers_beside(
@@ -47,7 +58,7 @@ async def of_consumers_beside(
 ) -> list[UsedCertificate]:
     """Of programs on the host of a member, except those with the `listed` files of settings."""
     texts = {file.path: file.text for file in host.files if file.path not in listed}
-    users = {each.certificate: each.program for each in consumers_in(name, texts)}
+    users = {each.certificate: each for each in consumers_in(name, texts)}
     users.pop("", None)
     if not users:
         return []
@@ -55,15 +66,17 @@ async def of_consumers_beside(
         files = (await driver.inspect(tuple(users))).files
     except HostFailed as error:
         why = Unknown(error.what)
-        return [UsedCertificate(path, Purpose.CLIENT, user, why) for path, user in users.items()]
-    return [of_client(path, user, files) for path, user in users.items()]
+        return [UsedCertificate(path, Purpose.CLIENT, x.program, why) for path, x in users.items()]
+    return [of_client(path, user.program, files, user.endpoints) for path, user in users.items()]
 
 
-def of_client(path: str, program: str, files: Iterable[FileObservation]) -> UsedCertificate:
+def of_client(
+    path: str, program: str, files: Iterable[FileObservation], endpoints: tuple[str, ...] = ()
+) -> UsedCertificate:
     text = next((file.text for file in files if file.path == path), None)
     content = (
         Unknown("It is missing.")
         if text is None
         else certificates_in(text.encode(errors="surrogateescape"))
     )
-    return UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
+    return UsedCertificate.of_consumer(path, program, content, endpoints)

@@ -13,7 +13,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.certificates.certificates_here import certificates_here
+from etcdpilot.observing.certificates.certificates_here import CertificatesHere, certificates_here
 from etcdpilot.observing.certificates.key_modes import read_key_modes, with_key_modes
 from etcdpilot.observing.probes.served_certificates import (
     CHAIN_SECONDS,
@@ -48,7 +48,23 @@ async def look_at_external_certificates(
 
     machines = [with_key_modes(here, modes) for here in certificates_here(installed, own)]
     trusted = b"".join((own.ca, *(each.ca for _, each in own.exceptions))) if own else b""
-    return external_report(name, machines, chains, trusted, now)
+    if own is not None and not installed:
+        machines = [with_given_ca(here, own) for here in machines]
+    urls = [url for port in ports if port.purpose is Purpose.SERVER for url in port.urls]
+    return external_report(name, machines, chains, trusted, now, urls)
+
+
+def with_given_ca(here: CertificatesHere, own: TlsCredentials) -> CertificatesHere:
+    """Check consumers against the given CA, if that has also signed the certificate of our login.
+
+    Only then is it known to be the members' CA for clients.
+    """
+    from etcdpilot.pki.certificate_parser import chain_or_nothing
+
+    if not (own.ca and own.certificate and chain_or_nothing(own.certificate, own.ca)):
+        return here
+    consumers = (replace(each, authorities=(own.ca,)) for each in here.of_consumers)
+    return replace(here, of_consumers=tuple(consumers))
 
 
 def has_automatic_peer_tls(member: InstalledMember) -> bool:

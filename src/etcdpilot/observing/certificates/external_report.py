@@ -9,6 +9,7 @@ from datetime import datetime
 from functools import partial
 
 from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
+from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Remedy, instruct
 from etcdpilot.model.code_names import (
     BAD_TLS_FILE,
@@ -23,9 +24,10 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.state.client_addresses import ClientAddresses, place
 from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.observing.certificates.certificates_here import CertificatesHere
-from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
+from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     CollectedCertificate,
@@ -46,6 +48,9 @@ RENEW_AUTO_TLS = instruct(
     "It then makes a new one for the hosts of its listen-client-urls.",
     Act.RESTART,
 )
+ISSUE_FOR_CONSUMER = (
+    "Issue it again with the CA in the members' `trusted-ca-file`, and replace the old files."
+)
 TRUST_AUTO_TLS = (
     f"It is from auto-tls. Name the member's host with --host, or add {IN_DATA_DIRECTORY} of its "
     "data directory to the file of --cacert."
@@ -58,13 +63,21 @@ def external_report(
     chains: Mapping[MemberPort, Chain],
     trusted: bytes,
     now: datetime,
+    client_urls: Sequence[str],
 ) -> CertificateReport:
     """Report files before ports, because they say best what to renew."""
     renewal = next((here.renewal for here in machines if here.renewal), "")
     served = [collect_served(port, chain, trusted, renewal) for port, chain in chains.items()]
     served = without_automatic_peers(served)
     shown = [each.facts for each in served if isinstance(each, CollectedCertificate) and each.facts]
-    files = [each for here in machines for each in collect_machine(here, shown, trusted)]
+    servers = (x for x in served if isinstance(x, CollectedCertificate) and x.purpose == "server")
+    names = [name for each in servers if each.facts for name in each.facts.hosts]
+    files: list[Collected] = []
+    for here in machines:
+        local = here.client_urls
+        if here.place == THIS_MACHINE:
+            local += tuple(url for url in client_urls if is_own_machine(place(url)[0]))
+        files += collect_machine(here, shown, ClientAddresses.of(client_urls, local, names))
     report = judge_certificates(name, (*files, *served), now)
     for here in machines:
         if here.kubeadm_directory:
@@ -81,13 +94,24 @@ def without_automatic_peers(served: list[Collected]) -> list[Collected]:
 
 
 def collect_machine(
-    here: CertificatesHere, shown: Sequence[CertificateFacts], trusted: bytes
+    here: CertificatesHere, shown: Sequence[CertificateFacts], addresses: ClientAddresses
 ) -> Iterator[Collected]:
+    """Collect each file of a machine once. One that a consumer shares counts as its own."""
+    used = [x for x in here.of_consumers if not x.endpoints or addresses.are_among(x.endpoints)]
     files = {(file.path, file.purpose): file for file in reversed(here.files)}
     once = [file for file in here.files if files[file.path, file.purpose] is file]
+    shared = {(x.path, x.purpose): x for x in used if (x.path, x.purpose) in files}
+    once = [
+        replace(shared.get((x.path, x.purpose), x), is_vital=x.is_vital, key_mode=x.key_mode)
+        for x in once
+    ]
     yield from collect_used(here.place, once, rules=OF_FILES, shown=shown, remedy=here.renewal)
-    ours = [file for file in here.of_consumers if not is_of_another_cluster(file, trusted)]
-    yield from collect_used(here.place, ours, remedy=here.renewal)
+    others = [file for file in here.of_consumers if (file.path, file.purpose) not in files]
+    remedy = here.renewal or ISSUE_FOR_CONSUMER
+    yield from collect_consumers(here.place, others, addresses, rules=OF_FILES, remedy=remedy)
+    for file in used:
+        if not (file.authorities or here.client_urls):
+            yield here.place, f"{file.path}: the CA that must accept it is read only with --host"
 
 
 def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advice) -> Collected:

@@ -197,7 +197,17 @@ def collect_file(
         key_is_installed=not inputs.wanted.tls.issuer.installs_files,
     )
     shown = None if purpose is Purpose.CLIENT else inputs.is_shown(certificate)
-    return replace(certificate, use=use, key_matches=matches, shown=shown)
+    certificate = replace(certificate, use=use, key_matches=matches, shown=shown)
+    directory = path.removesuffix(f"/{kubeadm.API_SERVER}")
+    if directory == path:
+        return certificate
+    certificate = replace(certificate, consumer="kube-apiserver")
+    if use.chain:
+        return certificate
+    renewal = kubeadm.renewal(
+        f"Run this as root on {member.host}:", directory, [kubeadm.API_SERVER]
+    )
+    return replace(certificate, remedy=renewal, is_vital=False)
 
 
 def key_path(member: MemberSpec, path: str, given_role: str, wanted: ClusterSpec) -> str:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNTRUSTED_CERTIFICATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.facts import Fix
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.state.client_addresses import ClientAddresses
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain, read_certificates
@@ -29,8 +32,8 @@ def collect_used(
 ) -> Iterator[Collected]:
     """Collect each leaf, and each CA above them or above those that members have `shown`.
 
-    Only `rules` apply to leaves: whether they fit their use is up to their owner. `remedy` is for
-    leaves too, because a CA needs more.
+    A leaf is checked against the CAs that must accept it. Beyond that, only `rules` apply: whether
+    it fits its use is up to its owner. `remedy` is for leaves too, because a CA needs more.
     """
 
     def collect(
@@ -52,9 +55,11 @@ def collect_used(
             bundles.append((file, inside))
         else:
             chains.append((file, inside))
-            leaf = collect(file, inside[0], file.purpose)
+            leaf = with_trust(collect(file, inside[0], file.purpose), file)
             is_shown = any(each.fingerprint == inside[0].fingerprint for each in shown) or None
-            yield replace(leaf, shown=is_shown, rules=rules, remedy=remedy)
+            yield replace(
+                leaf, shown=is_shown, rules=(*rules, UNTRUSTED_CERTIFICATE), remedy=remedy
+            )
     signed = (*shown, *(each for _, way_up in chains for each in way_up))
     authorities = [(file, each) for file, way_up in chains for each in way_up[1:]]
     authorities += [(file, each) for file, bundle in bundles for each in signers(bundle, signed)]
@@ -63,6 +68,52 @@ def collect_used(
             continue  # a member's own certificate, which is trusted without a CA
         title = " ".join(filter(None, ("The CA certificate", facts.common_name, "in", file.path)))
         yield replace(collect(file, facts, None), title=title)
+
+
+def with_trust(leaf: CollectedCertificate, file: UsedCertificate) -> CollectedCertificate:
+    """Add whether the CAs accept it, and whose it is. The dates of CAs have rows of their own."""
+    leaf = replace(leaf, consumer=file.used_by if file.is_of_consumer else "")
+    if not (file.authorities and leaf.use):
+        return leaf
+    if is_refused(file):
+        return replace(leaf, use=replace(leaf.use, chain=()))
+    return replace(leaf, trusted=True)
+
+
+def is_refused(file: UsedCertificate) -> bool:
+    """Tell whether one of its files of CAs has no signer of it. Damaged files decide nothing."""
+    if isinstance(file.content, Known):
+        with suppress(SpecError):
+            return not all(chain(file.content.value, each) for each in file.authorities)
+    return False
+
+
+def collect_consumers(
+    place: str,
+    files: Iterable[UsedCertificate],
+    addresses: ClientAddresses,
+    *,
+    remedy: Advice | Fix = "",
+    rules: tuple[str, ...] = (CERTIFICATE_EXPIRY,),
+) -> Iterator[Collected]:
+    """Collect the certificates of the programs on one machine whose endpoints are this cluster's.
+
+    Another endpoint may be an unknown way to it, such as a local proxy. So if the cluster would
+    accept that program too, its dates are warnings.
+    """
+    for file in files:
+        if not file.endpoints or addresses.are_among(file.endpoints):
+            yield from collect_used(place, (file,), rules=rules, remedy=remedy)
+        elif file.authorities and isinstance(file.content, Known) and not is_refused(file):
+            for each in collect_used(place, (replace(file, is_of_consumer=False),), remedy=remedy):
+                yield (
+                    replace(each, amend=as_hint) if isinstance(each, CollectedCertificate) else each
+                )
+
+
+def as_hint(finding: Finding) -> Finding:
+    why = "The endpoints of its program are not those of a member, so it may use another cluster."
+    return replace(finding, severity=Severity.WARNING, why=why)
 
 
 def facts_in(file: UsedCertificate) -> tuple[CertificateFacts, ...] | Unknown:
@@ -91,10 +142,3 @@ def signers(
         )
     ]
     return signing or by_age[-1:]
-
-
-def is_of_another_cluster(file: UsedCertificate, trusted: bytes) -> bool:
-    """Tell whether another CA has signed it, so that its program uses another cluster."""
-    if not isinstance(file.content, Known) or isinstance(facts_in(file), Unknown):
-        return False
-    return not (trusted and chain(file.content.value, trusted))

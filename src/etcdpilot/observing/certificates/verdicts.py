@@ -7,8 +7,9 @@ from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE
 from etcdpilot.model.facts import Fix
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.certificate_rows import (
     CertificateReport,
     CertificateRow,
@@ -27,6 +28,7 @@ class CollectedCertificate(CertificateRow):
     is_vital: bool = True  # members or etcdpilot cannot connect without it
     amend: Callable[[Finding], Finding] | None = None  # says what a finding means in this place
     remedy: Advice | Fix = ""  # in place of those of the rules
+    consumer: str = ""  # the program that cannot connect without it
 
 
 Collected = CollectedCertificate | UnseenCertificate
@@ -76,4 +78,18 @@ def adapt_findings(
             finding = certificate.amend(finding)
         if certificate.remedy:
             finding = finding.with_fix(certificate.remedy)
+        if certificate.consumer and finding.stops:
+            finding = as_refusal(finding, certificate.consumer)
         yield replace(finding, stops=finding.stops and certificate.is_vital)
+
+
+def as_refusal(finding: Finding, consumer: str) -> Finding:
+    """Say that the members refuse a consumer. No repair of a member cures a wrong CA there."""
+    if finding.rule != UNTRUSTED_CERTIFICATE:
+        return replace(finding, consumer=consumer)
+    return replace(
+        finding,
+        consumer=consumer,
+        what=f"{finding.what}, so the members refuse {consumer}",
+        denies=None if finding.facts.ailment else HealthQuestion.CLIENTS,
+    )

@@ -67,7 +67,8 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
             api = ClientApi.GATEWAY if mappings(document, "etcd3") else ClientApi.V2
             found.append(Consumer("Patroni", where, path, hosts, certificate, api))
     if hosts := apisix_hosts(files.get(APISIX, "")):
-        found.append(Consumer("APISIX", where, APISIX, hosts, api=ClientApi.GATEWAY))
+        certificate = apisix_certificate(document_of(files[APISIX]))
+        found.append(Consumer("APISIX", where, APISIX, hosts, certificate, ClientApi.GATEWAY))
     return tuple(found)
 
 
@@ -90,6 +91,18 @@ def patroni_hosts(text: str) -> tuple[str, ...]:
 
 def patroni_certificate(document: Any) -> str:
     path = next(iter(mappings(document, "etcd3", "etcd")), {}).get("cert")
+    return absolute_or_empty(path)
+
+
+def apisix_certificate(document: Any) -> str:
+    parents = (*mappings(document, "deployment"), document)
+    sections = (
+        tls for at in parents for etcd in mappings(at, "etcd") for tls in mappings(etcd, "tls")
+    )
+    return absolute_or_empty(next(sections, {}).get("cert"))
+
+
+def absolute_or_empty(path: Any) -> str:
     return path if isinstance(path, str) and path.startswith("/") and path.isprintable() else ""
 
 

@@ -32,6 +32,7 @@ class MemberPort:
     endpoint: Endpoint
     hosts: tuple[str, ...] = ()
     is_guessed: bool = False  # another program may listen there
+    urls: tuple[str, ...] = ()  # all under which it is known
 
     @property
     def title(self) -> str:
@@ -47,7 +48,7 @@ def port_at(member: str, purpose: Purpose, urls: Sequence[str | Endpoint]) -> It
     ]
     if secure:
         hosts = dict.fromkeys(x for x in map(certified_name, secure) if x not in EVERY_ADDRESS)
-        yield MemberPort(member, purpose, secure[0], tuple(hosts))
+        yield MemberPort(member, purpose, secure[0], tuple(hosts), urls=tuple(map(str, secure)))
 
 
 def ports_of(members: Sequence[MemberEvidence]) -> Iterator[MemberPort]:

@@ -16,6 +16,7 @@ from etcdpilot.model.reports.log_events import LogEvent
 KILLED = ("status=9/KILL", "Failed with result 'signal'.")
 HOUR = timedelta(hours=1)
 QUIET = timedelta(seconds=45)  # etcd repeats a lasting complaint at least every 30 seconds
+RETRY = timedelta(seconds=12)  # a peer is probed every 5 seconds, and Patroni retries after 10
 
 
 def events_in(
@@ -48,6 +49,7 @@ def events_in(
             tally.count,
             tally.episodes,
             is_over=tally.is_over or (now - last > QUIET and not ends_process),
+            repeats_now=not tally.is_over and now - last <= RETRY,
             ends_process=ends_process,
             refused=tally.refused,
             hosts=frozenset(each.strip("[]") for each in tally.hosts),

@@ -27,9 +27,14 @@ from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.retention import kept
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.last_backup import forget_backup, note_damage
+from etcdpilot.state.last_backup import HASHED_BACKUP, forget_backup, note_damage
 from etcdpilot.state.record_types import file_record
-from etcdpilot.state.records import ACCEPTED_LOSSES, DAMAGED_COPIES, IDENTITY
+from etcdpilot.state.records import (
+    ACCEPTED_LOSSES,
+    DAMAGED_COPIES,
+    IDENTITY,
+    LAST_BACKUP,
+)
 from etcdpilot.workflows.backup.backups import record_sound
 from etcdpilot.workflows.change.state_in_backups import read_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
@@ -216,5 +221,9 @@ class StoreCheck:
         for manifest in stored.backups:
             if store := sound.get(manifest.name):
                 record_sound(self.root, store, manifest)
+        if newest := state.read(LAST_BACKUP):
+            for copy in copies:
+                if copy.proof and copy.verdict.sound and copy.where == stem_of(newest.where):
+                    state.note(HASHED_BACKUP, copy.proof)
         for name in {x.name for x in copies} - {x.name for x in copies if not x.damaged}:
             forget_backup(state, name)

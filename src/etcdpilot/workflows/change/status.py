@@ -21,6 +21,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.members.leader_calls import try_leader_calls
 from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.members.signs import with_processes
 from etcdpilot.observing.members.status import look_at_status
@@ -42,7 +43,8 @@ if TYPE_CHECKING:
 async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False) -> Status:
     """Return the status of all members, in about a second even if some are down.
 
-    With `with_hosts`, the hosts of silent members are also asked whether their etcd runs.
+    With `with_hosts`, the hosts of silent members are also asked whether their etcd runs, and the
+    members of a healthy cluster whether they reach their leader.
     """
     recorded = remember_identity(context.identity)
     status, elsewhere = await asyncio.gather(
@@ -50,6 +52,8 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
         answering_on_left_hosts(context),
     )
     status = replace(status, returned=(*status.returned, *elsewhere))
+    if with_hosts:
+        status = await with_leader_calls(status, context.connection)
     if with_hosts and (stopped := members_to_check_on_hosts(status, context)):
         status = await with_host_checks(stopped, status, context)
     status = replace(with_quotas_of_file(status, context), backups=known_backups(context))
@@ -58,6 +62,14 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
     return at_a_glance(
         status, context.clock.now(), managed=True, stops=stops, shown_manager=context.wanted.manager
     )
+
+
+async def with_leader_calls(status: Status, connection: ClusterConnection) -> Status:
+    """Add whether a member of a cluster that seems healthy leaves a request about a lease open."""
+    if not (status.healthy and status.inquiry and len(status.members) > 1):
+        return status
+    calls = await try_leader_calls(connection, status.inquiry.members)
+    return replace(status, fails_leases=any(call.checked and not call.holds for call in calls))
 
 
 def with_quotas_of_file(status: Status, context: ClusterContext) -> Status:
@@ -175,6 +187,7 @@ async def status_of_external_cluster(config: ClientConfig, name: str = "") -> St
 
     async with open_members(config) as (cluster, connection):
         status = await look_at_status(cluster.roster, connection, NOTHING_RECORDED)
+        status = await with_leader_calls(status, connection)
         shown = None if status.healthy else await manager_shown_at(status, connection)
     status = replace(status, name=name or status.name)
     return at_a_glance(status, datetime.now(UTC), installed=config.installed, shown_manager=shown)

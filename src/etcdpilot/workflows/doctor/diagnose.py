@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing, standings_of_voters
 from etcdpilot.diagnosing.database.data import active_alarms, different_data, different_revisions
 from etcdpilot.diagnosing.members.hosts import short_of_space
 from etcdpilot.diagnosing.members.speed import election_witness
@@ -32,6 +32,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     Consumer,
+    DesiredState,
     HostEvidence,
     LivenessProbe,
     MemberEvidence,
@@ -46,6 +47,7 @@ from etcdpilot.observing.installed.consumers import (
 )
 from etcdpilot.observing.members.client_paths import try_names
 from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.leader_calls import try_leader_calls
 from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
 from etcdpilot.observing.members.silent_members import without_waiting_again
@@ -68,7 +70,6 @@ from etcdpilot.workflows.doctor.desired_state import compare_auth, desired_state
 from etcdpilot.workflows.doctor.past_data import (
     note_detached,
     past_of_cluster,
-    with_newest_looked_up,
 )
 from etcdpilot.workflows.doctor.running_change import running_change
 
@@ -202,12 +203,13 @@ async def diagnose_cluster(
     deep: bool = False,
     reads_volumes: bool = False,
     is_for_repair: bool = False,
+    reads_backup: bool = True,
 ) -> Diagnosis:
     """Diagnose a cluster that has a cluster file, by its members, its hosts and its state.
 
     Slow checks of an `earlier` diagnosis are not repeated while they are recent. `deep` adds a test
-    write and a scan of all keys. With `reads_volumes`, it may create pods to read the data of
-    members in Kubernetes.
+    write, lease renewals and a scan of all keys. With `reads_volumes`, it may create pods to read
+    the data of members in Kubernetes. A repair does not wait for a hash of the newest backup.
     """
     if importing := context.state.read(IMPORTING):
         raise refusal_by(importing, context.wanted.name).error
@@ -220,6 +222,9 @@ async def diagnose_cluster(
         past_of_cluster(evidence, context),
     )
     evidence = replace(evidence, past=past)
+    if reads_backup and not is_for_repair:
+        desired = await with_backup_hashed(evidence, recent, context, deep=deep)
+        evidence = replace(evidence, desired=desired)
     note_detached(evidence, context.state)
     evidence = await with_full_disks_searched(evidence, recent, context.connection, context)
     if is_in_doubt(evidence):
@@ -228,6 +233,8 @@ async def diagnose_cluster(
         )
     if deep:
         evidence = await look_deeper(evidence, context.connection)
+    else:
+        evidence = await with_leader_calls(evidence, context.connection)
     change = None if context.lock else running_change(context.state, evidence.now)
     return replace(diagnosis_of(evidence), inputs=inputs, change=change)
 
@@ -320,16 +327,37 @@ async def observe_cluster(
 
 
 async def with_stores_checked(backups: Backups, context: ClusterContext) -> Backups:
-    """Add which backup directories are missing, and whether the newest backup's file is intact.
-
-    Intact means that it exists, and has the size in its manifest. Object stores are not asked.
-    """
+    """Add which backup directories are missing. Object stores are not asked."""
     if context.wanted.backup:
         from etcdpilot.workflows.context.backup_stores import missing_directories
 
         missing = await missing_directories(context.wanted, context.state.root)
         backups = replace(backups, missing_stores=missing)
-    return await with_newest_looked_up(backups)
+    return backups
+
+
+async def with_backup_hashed(
+    evidence: ClusterEvidence,
+    recent: ClusterEvidence | None,
+    context: ClusterContext,
+    *,
+    deep: bool,
+) -> DesiredState | None:
+    """Return the desired state, with whether the stored file of the newest backup is intact.
+
+    No store is read without a quorum. An object store is not asked again for `recent` evidence.
+    """
+    desired = evidence.desired
+    backups = desired.backups if desired else None
+    if not (desired and backups and backups.newest and quorum_of(evidence).holds):
+        return desired
+    before = recent.desired.backups if recent and recent.desired else None
+    is_remote = not backups.newest.where.startswith(("/", "file:"))
+    if is_remote and not deep and before and before.newest_hash and before.newest == backups.newest:
+        return replace(desired, backups=replace(backups, newest_hash=before.newest_hash))
+    from etcdpilot.workflows.doctor.newest_backup import with_newest_hashed
+
+    return replace(desired, backups=await with_newest_hashed(backups, context, deep=deep))
 
 
 def file_texts(host: HostObservation) -> dict[str, str]:
@@ -549,16 +577,31 @@ async def certificate_findings(
     return report.findings, unseen
 
 
-async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
-    """Add the evidence of `doctor --deep`: a test write, and a scan of all keys.
+async def with_leader_calls(
+    evidence: ClusterEvidence, connection: ClusterConnection
+) -> ClusterEvidence:
+    """Add whether each voter reaches the leader, unless one has a plainer fault."""
+    quorum = quorum_of(evidence)
+    if (
+        quorum.voters < 2
+        or not quorum.holds
+        or any(x.has_failed for x in standings_of_voters(evidence).values())
+    ):
+        return evidence
+    return replace(evidence, leader_calls=await try_leader_calls(connection, evidence.members))
 
-    If no member answers reads, neither is tried.
+
+async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
+    """Add the evidence of `doctor --deep`: a test write, lease renewals, and a scan of all keys.
+
+    If no member answers reads, none is tried.
     """
-    from etcdpilot.applying.health import PREFIX, write_proof
+    from etcdpilot.applying.health import PREFIX, renewal_proofs, write_proof
     from etcdpilot.observing.keys.contents import look_at_contents
 
     if not any(isinstance(member.read, Known) for member in evidence.members):
         return replace(evidence, contents=Unknown("no member answers reads"))
     write = await write_proof(connection, PREFIX + secrets.token_hex(8))
+    renewals = await renewal_proofs(connection, evidence.members)
     contents = await look_at_contents(connection.client(), only_sizes=False)
-    return replace(evidence, write=write, contents=contents)
+    return replace(evidence, write=write, leader_calls=renewals, contents=contents)

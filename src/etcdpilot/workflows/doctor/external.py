@@ -51,6 +51,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     recent_evidence,
     with_consumers,
     with_full_disks_searched,
+    with_leader_calls,
     with_logs,
     with_names_and_elections,
 )
@@ -100,6 +101,8 @@ async def diagnose_external_cluster(
         peers_in_doubt = asyncio.ensure_future(has_doubtful_peer_ports(config))
         if deep:
             evidence = await look_deeper(evidence, connection)
+        else:
+            evidence = await with_leader_calls(evidence, connection)
         admission = recent.admission if recent else await admission_of(evidence, connection)
 
     # What their certificates show.

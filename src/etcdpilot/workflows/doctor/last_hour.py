@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.catalog.lookup import recognise
-from etcdpilot.diagnosing.members.log_events import is_notable
+from etcdpilot.diagnosing.members.log_events import is_notable, is_present_error
 from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 FEW_LINES, MANY_LINES = 1000, 30_000
 SECONDS = 4.0
+PAUSE_SECONDS = 1.0
+MOST_LOOKS = 15
 
 
 async def read_recent_logs(
@@ -43,8 +46,13 @@ async def read_recent_logs(
         names = (name for name, host in hosts.items() if host.service.fragment)
         readers = [(name, driver_of(context.wanted, name, context.hosts).log()) for name in names]
     clocks = known_values((member.name, member.clock) for member in evidence.members)
-    reads = (read_recent(name, log, clocks.get(name, 0), deep=deep) for name, log in readers)
-    reading = asyncio.gather(*reads)
+
+    async def read(name: str, log: LogReader) -> RecentLog:
+        clock = clocks.get(name, 0)
+        recent = await read_recent(name, log, clock, deep=deep)
+        return await with_repetitions_confirmed(recent, log, clock, evidence)
+
+    reading = asyncio.gather(*(read(name, log) for name, log in readers))
     await asyncio.sleep(0.001)  # the reads begin, and take about as long as loading the catalogue
     recognise("")
     return tuple(await reading)
@@ -73,3 +81,29 @@ async def read_recent(member: str, log: LogReader, clock: float, *, deep: bool) 
             break
     gap = f"only the last {most} lines were read"
     return RecentLog(member, events, gap if deep else f"{gap}; " + Command("doctor --deep"))
+
+
+async def with_repetitions_confirmed(
+    recent: RecentLog, log: LogReader, clock: float, evidence: ClusterEvidence
+) -> RecentLog:
+    """Watch the log until each event that would be an error has one more line, or has paused.
+
+    So a fault that somebody has corrected a moment ago is not reported as present.
+    """
+    awaited = {event for event in recent.events if is_present_error(event, evidence)}
+    paused: set[LogEvent] = set()
+    for _ in range(MOST_LOOKS):
+        if not awaited:
+            break
+        await asyncio.sleep(PAUSE_SECONDS)
+        try:
+            text = await asyncio.wait_for(log.recent(FEW_LINES), scaled(SECONDS))
+        except (EtcdpilotError, TimeoutError):
+            break  # the first reading stands
+        ahead = timedelta(seconds=int(clock))
+        events = events_in(recent.member, text.splitlines(), datetime.now(UTC), ahead)
+        repeating = {each.kind: each.last for each in events if each.repeats_now}
+        paused |= {event for event in awaited if event.kind not in repeating}
+        awaited = {event for event in awaited - paused if repeating[event.kind] <= event.last}
+    events = tuple(replace(x, repeats_now=False) if x in paused else x for x in recent.events)
+    return replace(recent, events=events)

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
-from urllib.parse import unquote
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
 from etcdpilot.diagnosing.database.past_data import (
@@ -37,7 +34,6 @@ from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.model.state.installed import InstalledMember
@@ -144,34 +140,6 @@ def with_lost_mounts(
         with suppress(EtcdpilotError, OSError):
             state.note(MANUAL_MOUNTS, noted)
     return tuple(marked)
-
-
-async def with_newest_looked_up(backups: Backups) -> Backups:
-    """Add whether the file of the newest backup is still there, and has the size of its manifest.
-
-    A backup in an object store is left to `backup verify`.
-    """
-    where = backups.newest.where if backups.newest else ""
-    path = unquote(where.removeprefix("file://")) if where.startswith("file://") else where
-    if not path.startswith("/"):
-        return backups
-    is_present = await asyncio.to_thread(os.path.exists, path)
-    if is_present and (fault := await asyncio.to_thread(wrong_size, Path(path))):
-        is_noted = any(where.startswith(each) for each, _ in backups.damage)
-        if not is_noted:
-            backups = replace(backups, damage=(*backups.damage, (where, fault)))
-    return replace(backups, is_newest_present=is_present)
-
-
-def wrong_size(backup: Path) -> str:
-    """Say how the size of a backup differs from that in its manifest. Empty: equal, or unknown."""
-    from etcdpilot.backups.verification import manifest_beside
-
-    with suppress(OSError, EtcdpilotError):
-        manifest, size = manifest_beside(backup), backup.stat().st_size
-        if manifest and manifest.stored_size != size:
-            return f"it has {size} bytes, but its manifest says {manifest.stored_size}"
-    return ""
 
 
 def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:

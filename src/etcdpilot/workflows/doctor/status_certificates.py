@@ -6,7 +6,7 @@ It compares the dates that `status` has anyway, and those in files of this machi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
@@ -24,7 +24,7 @@ from etcdpilot.observing.certificates.certificates_here import (
 from etcdpilot.state.records import CLIENTS
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
     from etcdpilot.model.reports.status import Status
     from etcdpilot.model.spec.consumers import ConsumerSpec
     from etcdpilot.model.state.used_certificates import UsedCertificate
@@ -39,25 +39,40 @@ async def check_managed(status: Status, context: ClusterContext) -> tuple[Status
     """Return the status, and whether a certificate of this cluster expires soon or is rejected.
 
     It checks those of this machine, the members, `pki client` and the consumers; the last only if
-    `upkeep run` has not within a day. The status notes if that of a consumer could not be read.
+    `upkeep run` has not within a day. The status notes if that of a consumer was not read.
     """
     wanted, now = context.wanted, context.clock.now()
     if not wanted.encrypted or not context.identity.formed:
         return status, False
-    files = (*given(context.connection.credentials), *of_consumers_here())
+    own, here = context.connection.credentials, tuple(of_consumers_here())
+    files = (*given(own), *here)
     is_own = wanted.issues_certificates and wanted.adopted is None
     soon = min(SOON, wanted.tls.leaf_lifetime / 3) if is_own else SOON
     if any_expires_soon(files, now) or members_give_cause(status, now + soon):
         return status, True
-    if clients_give_cause(context, now):
+    if clients_give_cause(context, now) or any_is_refused(here, own):
         return status, True
+    has_other_hosts = wanted.abilities.uses_ssh  # `doctor` also finds consumers beside the members
     if not wanted.consumers or were_checked_recently(context, now):
-        return status, False
+        return replace(
+            status, has_unseen_consumers=bool(wanted.consumers) or has_other_hosts
+        ), False
     certificates = await asyncio.gather(*map(read_consumer_certificate, wanted.consumers))
     readable = [each for each in certificates if not isinstance(each, Unknown)]
-    return replace(
-        status, has_unseen_consumers=len(readable) < len(certificates)
-    ), any_expires_soon(readable, now)
+    status = replace(
+        status, has_unseen_consumers=len(readable) < len(certificates) or has_other_hosts
+    )
+    return status, any_expires_soon(readable, now) or any_is_refused(readable, own)
+
+
+def any_is_refused(files: Sequence[UsedCertificate], own: TlsCredentials | None) -> bool:
+    """Tell whether a consumer has a certificate of another CA than the members', or else ours."""
+    if not files:
+        return False
+    from etcdpilot.observing.certificates.used_certificates import is_refused  # slow to import
+
+    ours = (own.ca,) if own and own.ca else ()
+    return any(is_refused(replace(each, authorities=each.authorities or ours)) for each in files)
 
 
 def clients_give_cause(context: ClusterContext, now: datetime) -> bool:
@@ -99,15 +114,19 @@ async def read_consumer_certificate(consumer: ConsumerSpec) -> UsedCertificate |
         return Unknown("it did not answer in time")
 
 
-def are_due(status: Status, config: ClientConfig) -> bool:
-    """Tell whether a certificate of an external cluster expires soon, or is rejected."""
+def check_external(status: Status, config: ClientConfig) -> tuple[Status, bool]:
+    """Return the status, and whether a certificate of an external cluster expires soon or is
+    rejected. The status notes that consumers on other hosts are not known."""
     if not any(Endpoint.parse(url).secure for url in config.urls.values()):
-        return False
+        return status, False
     now, machines = datetime.now(UTC), certificates_here(config.installed, config.credentials)
     files: list[UsedCertificate] = []
     for machine in machines:
         files += (*machine.files, *machine.of_consumers)
-    return any_expires_soon(files, now) or members_give_cause(status, now + SOON)
+    consumers = [file for machine in machines for file in machine.of_consumers]
+    is_due = any_expires_soon(files, now) or members_give_cause(status, now + SOON)
+    status = replace(status, has_unseen_consumers=True)
+    return status, is_due or any_is_refused(consumers, config.credentials)
 
 
 def any_expires_soon(files: Iterable[UsedCertificate], now: datetime) -> bool:

@@ -71,7 +71,7 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
             return replace(status, has_unread_hosts=context.wanted.abilities.uses_ssh)
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
-    diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
+    diagnose = partial(diagnose_cluster, context, effort=Effort.NONE, reads_backup=False)
     return await diagnosed(status, read_status, diagnose, meanwhile)
 
 
@@ -210,10 +210,10 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
     has_logs = has_signs or (bool(config.installed) and not status.healthy)
     has_peers = any("," in member.options.get("initial-cluster", "") for member in config.installed)
     is_alone = len(status.members) == 1 and (has_peers or len(config.urls) > 1)
-    if not (
-        has_logs or is_alone or gives_cause(status) or status_certificates.are_due(status, config)
-    ):
-        return status
+    if not (has_logs or is_alone or gives_cause(status)):
+        status, is_certificate_due = status_certificates.check_external(status, config)
+        if not is_certificate_due:
+            return status
     from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
     read_status = partial(status_of_external_cluster, config, name)
@@ -287,7 +287,7 @@ def gives_cause(status: Status) -> bool:
     if status.backups is not None and status.backups.overdue and status.backups.newest:
         return True
     if status.healthy:
-        return status.is_bad or answers_disagree(status)
+        return status.is_bad or status.fails_leases or answers_disagree(status)
     if status.alarms or status.returned or not status.quorum.holds:
         return True
     failed = [row for row in status.members if not row.is_fine]

@@ -16,7 +16,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import is_repairable
-from etcdpilot.model.reports.backups import Backups
+from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.health_answers import Overall, Reply
 from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
@@ -109,7 +109,9 @@ def test_a_missing_backup_is_a_no_and_only_a_warning():
     evidence = cluster_evidence(**desired(backups=Backups(None, None, day)))
     assert answer_to(HealthQuestion.RESTORE, evidence).reply is Reply.NO
     assert health_answers(evidence, diagnose(evidence)).overall is not Overall.UNHEALTHY
-    evidence = cluster_evidence(**desired(backups=Backups(BACKUP, day, day)))
+    evidence = cluster_evidence(
+        **desired(backups=Backups(BACKUP, day, day, newest_hash=HashCheck(HashResult.MATCHES)))
+    )
     assert answer_to(HealthQuestion.RESTORE, evidence).reply is Reply.YES
 
 
@@ -179,14 +181,16 @@ def test_what_could_not_be_compared_or_found_is_no_yes():
     unowned = past(DataStart("m1", of_unknown_owner="/volumes/old"))
     for evidence in (cluster_evidence(past=compacted), unowned):
         assert answer_to(HealthQuestion.DATA, evidence).reply is Reply.NOT_CHECKED
-    deleted = desired(backups=Backups(BACKUP, timedelta(0), None, is_newest_present=False))
+    deleted = desired(
+        backups=Backups(BACKUP, timedelta(0), None, newest_hash=HashCheck(HashResult.MISSING))
+    )
     assert answer_to(HealthQuestion.RESTORE, cluster_evidence(**deleted)).reply is not Reply.YES
 
 
-def test_a_backup_whose_store_was_not_read_is_no_yes_during_an_outage():
+def test_a_backup_whose_store_was_not_read_is_no_yes():
     known = desired(backups=Backups(BACKUP, timedelta(0), None))
     serving = cluster_evidence(**known)
-    assert answer_to(HealthQuestion.RESTORE, serving).reply is Reply.YES
+    assert answer_to(HealthQuestion.RESTORE, serving).reply is Reply.NOT_CHECKED
     outage = replace(serving, members=())
     assert answer_to(HealthQuestion.RESTORE, outage).reply is Reply.NOT_CHECKED
 

@@ -14,7 +14,7 @@ from etcdpilot.features.dashboard.health import quota_days
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import DataTrouble, LossCause
-from etcdpilot.model.reports.backups import Backups
+from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers
@@ -155,7 +155,7 @@ async def test_the_overview_has_the_evidence_that_doctor_shows(browser, cluster)
 def test_the_answer_about_backups_gives_the_age_of_now_and_not_of_the_last_check():
     taken = datetime.now(UTC) - timedelta(minutes=8, seconds=5)
     newest = LastBackup("prod/b", "file:///backups/prod/b", 3, taken, taken, "1")
-    backups = Backups(newest, timedelta(minutes=6), None, is_newest_present=True)
+    backups = Backups(newest, timedelta(minutes=6), None, newest_hash=HashCheck(HashResult.MATCHES))
     evidence = cluster_evidence(**desired(backups=backups))
     answer = backups_answer(answers.with_present_age(evidence), ())
     assert "is 8 minutes old" in answer.reason

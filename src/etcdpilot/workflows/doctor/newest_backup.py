@@ -1,0 +1,119 @@
+"""Checks the stored file of the newest backup against the SHA-256 in its manifest.
+
+A diagnosis must stay quick. So a large file is hashed only on request, and that result holds for as
+long as the file is provably unchanged.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import unquote
+
+from etcdpilot.backups.catalogue import stem_of
+from etcdpilot.backups.interface import NotThere
+from etcdpilot.backups.stored_hash import (
+    BackupFile,
+    StoredBackup,
+    manifest_of,
+    proof_of,
+    sha256_of,
+    stored_backup,
+)
+from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.backups import HashCheck, HashResult
+from etcdpilot.model.units import size
+from etcdpilot.state.last_backup import HASHED_BACKUP, note_damage
+from etcdpilot.state.records import DAMAGED_COPIES
+from etcdpilot.state.store_patience import store_deadline
+from etcdpilot.workflows.context.backup_stores import single_store
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.backups import Backups
+    from etcdpilot.model.spec.backups import LastBackup
+    from etcdpilot.state.directory import StateFolder
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+SECONDS = 3.0
+MIB = 1 << 20
+ALWAYS_HASHED = 8 * MIB  # which also finds damage that changes no stamp
+LARGEST_FILE, LARGEST_OBJECT = 256 * MIB, 32 * MIB
+DIFFERS = "its size or its SHA-256 is not the one in its manifest"
+
+
+async def with_newest_hashed(backups: Backups, context: ClusterContext, *, deep: bool) -> Backups:
+    """Add the result for the newest backup. Damage is also noted, for `status`.
+
+    With `deep`, the file is read whatever its size.
+    """
+    if backups.newest is None:
+        return backups
+    check = await checked_in_time(backups.newest, context, deep=deep)
+    place, damage = stem_of(backups.newest.where), dict(backups.damage)
+    if check.result is HashResult.DIFFERS:
+        damage.setdefault(place, DIFFERS)
+    elif check.result is HashResult.MATCHES and damage.get(place) == DIFFERS:
+        del damage[place]
+    if not IS_DRY_RUN.get():
+        with suppress(EtcdpilotError, OSError):  # a user who may only read still gets the answer
+            if context.state.read(DAMAGED_COPIES).get(place) != damage.get(place):
+                note_damage(context.state, {place: damage.get(place, "")})
+    return replace(backups, newest_hash=check, damage=tuple(damage.items()))
+
+
+async def checked_in_time(newest: LastBackup, context: ClusterContext, *, deep: bool) -> HashCheck:
+    """Check the file. A store that fails or is slow gives the reason why it was not checked."""
+    try:
+        async with store_deadline(None if deep else scaled(SECONDS), waits=False):
+            backup = find_backup(newest, context)
+            if backup is None:
+                return HashCheck(HashResult.UNREAD, "its store is not in the cluster file")
+            return await checked(backup, context.state, deep=deep)
+    except (FileNotFoundError, NotThere):
+        return HashCheck(HashResult.MISSING)
+    except TimeoutError:
+        return HashCheck(HashResult.UNREAD, "reading it took too long")
+    except EtcdpilotError as error:
+        return HashCheck(HashResult.UNREAD, error.what.removesuffix("."))
+    except OSError as error:
+        return HashCheck(HashResult.UNREAD, error.strerror or str(error))
+    except ValueError:
+        return HashCheck(HashResult.UNREAD, "its manifest is damaged")
+
+
+def find_backup(newest: LastBackup, context: ClusterContext) -> StoredBackup | None:
+    """Return the copy that was noted. Only the cluster file says how to reach an object store."""
+    where, wanted = newest.where, context.wanted
+    if where.startswith("file://"):
+        return BackupFile(Path(unquote(where.removeprefix("file://"))))
+    if where.startswith("/"):
+        return BackupFile(Path(where))
+    for each in wanted.backup.stores if wanted.backup else ():
+        url = each.store.partition("?")[0].rstrip("/")
+        if where.startswith(f"{url}/{newest.name}"):
+            store = single_store(wanted, context.state.root, each.store)
+            return stored_backup(store, where.removeprefix(f"{url}/"))
+    return None
+
+
+async def checked(backup: StoredBackup, state: StateFolder, *, deep: bool) -> HashCheck:
+    """Compare the file with its manifest. The stamp comes first, so a later write voids it."""
+    length, stamp = await backup.size_and_stamp()
+    manifest = await manifest_of(backup)
+    if length != manifest.stored_size:
+        return HashCheck(HashResult.DIFFERS)
+    proof, is_large = proof_of(manifest, stamp), length > ALWAYS_HASHED
+    if is_large and not deep:
+        if proof and proof == state.read(HASHED_BACKUP):
+            return HashCheck(HashResult.UNCHANGED)
+        if length > (LARGEST_FILE if isinstance(backup, BackupFile) else LARGEST_OBJECT):
+            return HashCheck(HashResult.UNREAD, f"it has {size(length)}")
+    is_intact = await sha256_of(backup) == manifest.stored_sha256
+    if is_large and not IS_DRY_RUN.get():
+        with suppress(EtcdpilotError, OSError):
+            state.note(HASHED_BACKUP, proof if is_intact else "")
+    return HashCheck(HashResult.MATCHES if is_intact else HashResult.DIFFERS)

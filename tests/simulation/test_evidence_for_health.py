@@ -1,0 +1,89 @@
+"""A ✓ or a yes rests on what was checked: the certificate of a consumer, and a stored backup."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from lab.generators.simulate import company
+from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.generators.simulate.world.machine import File
+
+PATRONI_CERTIFICATE = "/etc/patroni/etcd/patroni.crt"
+API_CERTIFICATE = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
+API_SERVER = f"""spec:
+  containers:
+  - command:
+    - kube-apiserver
+    - --etcd-servers=https://ENDPOINT
+    - --etcd-certfile={API_CERTIFICATE}
+"""
+
+
+def doctor(user, *options):
+    return json.loads(user.site.run(("doctor", *options, "-o", "json")).text)
+
+
+def answer(report, question):
+    return report["health"]["questions"][question]["answer"]
+
+
+def of_another_ca():
+    return File(company.issue(company.new_authority(), "client")[0])
+
+
+def test_a_listed_consumer_of_another_ca_is_an_error_for_all_until_it_is_repaired(begin):
+    user = begin(consumers=True)
+    user.world.machines[PATRONI_HOST].files[PATRONI_CERTIFICATE] = of_another_ca()
+    report = doctor(user)
+    first = report["findings"][0]
+    assert (first["rule"], answer(report, "clients")) == ("TLS-010", "no")
+    assert PATRONI_CERTIFICATE in first["what"]
+    for command in ("status", "pki status", "upkeep run --only doctor"):
+        ended = user.type(command)
+        assert ended.code == 1 and "patroni.crt" in ended.text, ended.text
+    assert "Repaired." in user.type("repair --yes").text, user.transcript[-1]
+    assert answer(doctor(user), "clients") == "yes"
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "is_ours"),
+    [("127.0.0.1:2379", True), (f"{HOSTS[1]}:2379", True), ("127.0.0.1:4001", False)],
+)
+def test_the_endpoints_of_an_api_server_decide_whether_it_is_refused(begin, endpoint, is_ours):
+    user = begin(origin="adopted")
+    files = user.world.machines[HOSTS[0]].files
+    manifest = API_SERVER.replace("ENDPOINT", endpoint)
+    files["/etc/kubernetes/manifests/kube-apiserver.yaml"] = File(manifest.encode())
+    files[API_CERTIFICATE] = of_another_ca()
+    assert (answer(doctor(user), "clients") == "no") is is_ours
+    assert ("Nothing needs a repair" in user.type("repair").text) is not is_ours
+
+
+def test_status_says_that_it_has_not_read_the_certificates_of_consumers(begin):
+    user = begin(consumers=True)
+    assert user.type("upkeep run --only certificates").code == 0
+    assert "certificates of consumers on other hosts were not checked" in user.type("status").text
+
+
+def flip_a_byte(path):
+    """Keep the size and the mtime."""
+    before, content = path.stat(), bytearray(path.read_bytes())
+    content[len(content) // 2] ^= 1
+    path.write_bytes(content)
+    os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def test_a_backup_with_one_changed_byte_cannot_be_restored(begin):
+    user = begin()
+    saved = json.loads(user.site.run(("backup", "save", "-o", "json")).text)
+    file = Path(saved["where"].removeprefix("file://"))
+    assert answer(doctor(user), "restore") == "yes"
+    flip_a_byte(file)
+    report = doctor(user)
+    assert answer(report, "restore") == "no"
+    assert "BAK-011" in [each["rule"] for each in report["findings"]]
+    assert "damaged" in user.type("status").text
+    flip_a_byte(file)
+    assert answer(doctor(user), "restore") == "yes"
