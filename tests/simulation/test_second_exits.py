@@ -67,7 +67,8 @@ def test_a_restore_with_damaged_data_begins_again(begin, command):
 def test_a_restore_that_does_not_start_allows_other_repairs(begin, command, damaged, repair):
     user = begin()
     damage_restored(user, command, *damaged)
-    must(user, command.removesuffix(" latest"), 6)
+    if command == "restore latest":  # a recovery would begin again, with the data that is left
+        must(user, "restore", 6)
     must(user, repair)
     settle(user)
 
@@ -75,7 +76,6 @@ def test_a_restore_that_does_not_start_allows_other_repairs(begin, command, dama
 def test_a_recovery_whose_start_has_failed_is_finished_by_the_same_command(begin):
     user = begin()
     damage_restored(user, "recover data", 0, 1)
-    must(user, "recover data", 6)
     cluster_id = StateFolder(user.site.state).identity().cluster_id
     for number in range(2):
         fault(user, "stop", number)

@@ -92,7 +92,7 @@ class Command(Controller):
             case {"event": "planned", "steps": steps}:
                 self.planned_steps = steps
             case {"event": "done", "number": number} if number <= self.planned_steps:
-                if isinstance(self.killed_at, str):
+                if isinstance(self.killed_at, str | tuple):
                     self.has_passed_last_step |= document["title"].startswith(self.killed_at)
                 self.between_steps()
 
