@@ -8,14 +8,9 @@ Hosts only need sh, coreutils and the etcdctl beside etcd.
 
 import shlex
 
-from etcdpilot.files.scripts import script_beside
-from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.rendering.guard_script import GUARD
 
-ASKING_SECONDS = 2.5  # for all peers together
-# A restore begins a whole BUMP above the old cluster, which may have gone on writing since.
-FAR_HIGHER = BUMP // 2
-GUARD = script_beside(__file__, "guard.sh", SECONDS=ASKING_SECONDS, FAR=FAR_HIGHER).lstrip()
 HEADER = "#!/bin/sh\n# Written by etcdpilot. Runs before every start of this member"
 ETCDCTL = " # etcdctl and its options"
 

@@ -1,4 +1,6 @@
-#!/bin/sh
+"""The text of `guard.sh`. Paths are arguments of the script, so a shell never interprets them."""
+
+GUARD = r"""#!/bin/sh
 # Written by etcdpilot. Runs before every start of this member: guard.sh DATA MARKER MEMBER [WAL]
 # Where the marker says that the member has run in its cluster, it must find the data of that cluster,
 # and no former peer may serve a cluster that has replaced it.
@@ -59,6 +61,8 @@ fi
 # The rest asks the peers. Whatever fails here lets the member start.
 [ $# != 0 ] || exit 0
 set -f
+asking_seconds=2.5 # for all peers together
+far_higher=500000000 # half of what a restore adds, because the old cluster may have gone on writing
 
 # Prints the endpoint $1, its cluster ID and its revision, or nothing. An empty transaction touches no key,
 # and is the one request that all releases answer without a login. etcdctl would retry a failed connection
@@ -67,7 +71,7 @@ ask() {
     endpoint=$1
     shift
     # shellcheck disable=SC2016 # for the inner shell
-    printf '\n\n\n' | env -i PATH="$PATH" ETCDCTL_API=3 timeout -s KILL @SECONDS@ \
+    printf '\n\n\n' | env -i PATH="$PATH" ETCDCTL_API=3 timeout -s KILL "$asking_seconds" \
         /bin/sh -c 'echo $$ && exec "$@"' sh "$@" --debug --endpoints="$endpoint" txn -w json 2>&1 | {
         read -r pid
         while read -r line; do
@@ -124,7 +128,7 @@ while [ $# -ge 3 ]; do
     shift 3
     [ "$id" != "$(printf %x "0x$cluster")" ] && [ ! -e "$consent" ] || continue
     [ -n "$own" ] || own=$(exec 2>/dev/null && own_revision) || exit 0
-    [ $((revision - own)) -ge @FAR@ ] || continue
+    [ $((revision - own)) -ge "$far_higher" ] || continue
     case $consent in *[!A-Za-z0-9/._-]*) consent="'$(printf %s "$consent" | sed "s/'/'\\\\''/g")'" ;; esac
     printf 'etcdpilot does not let %s start: its cluster was replaced by a restore or a rebuild. %s %s %s\n' "$member" \
         "$endpoint serves the cluster $id at revision $revision, and this data is of $cluster at revision $own." \
@@ -133,3 +137,4 @@ while [ $# -ge 3 ]; do
     exit 1
 done
 exit 0
+"""
