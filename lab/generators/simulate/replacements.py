@@ -17,6 +17,7 @@ from importlib import import_module
 from pkgutil import walk_packages
 from types import SimpleNamespace
 
+import bcrypt
 import pyrage
 import pytest
 import time_machine
@@ -57,6 +58,7 @@ from lab.generators.simulate import company
 from lab.generators.simulate.documents import record_documents
 from lab.generators.simulate.world import disk, raft_files
 from lab.generators.simulate.world.connection import MemoryConnection
+from lab.generators.simulate.world.database import HASHED
 from lab.generators.simulate.world.host import MemoryHost, NotSimulated, start_evidence_of
 from lab.generators.simulate.world.kubernetes.api import MemoryKube
 from lab.generators.simulate.world.network import Network
@@ -217,6 +219,8 @@ def of_others(stage):
         (secrets, "token_bytes", lambda count: stage.chance.randbytes(count)),
         (scrypt, "Scrypt", lambda **given: real_scrypt(**given | {"n": 2})),
         (pyrage, "passphrase", passphrases),
+        (bcrypt, "hashpw", lambda password, _: HASHED + password),
+        (bcrypt, "checkpw", lambda password, hashed: hashed == HASHED + password),
         # A command can also be killed between two writes to its own files.
         (os, "fsync", lambda _: stage.world.controller.moment()),
         (os, "fdatasync", lambda _: stage.world.controller.moment()),

@@ -5,12 +5,17 @@ import json
 import os
 import struct
 import tempfile
+from dataclasses import replace
 from functools import lru_cache
 
+from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.snapshot import bbolt
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
-from lab.generators.simulate.world.store import record_name
+from etcdpilot.libs.snapshot.tables import read_tables
+from lab.generators.simulate.world.store import User, record_name
 
+HASHED = b"hash of "  # and the password: see `replacements.py`
+ACCESS = ("read", "write", "readwrite")
 PAGE_BYTES = 4096
 META_PAGE, NO_FREELIST = 4, (1 << 64) - 1
 
@@ -36,7 +41,7 @@ def database_of(store):
                 b"authRevision": store.auth_revision.to_bytes(8),
             },
             b"authRoles": {name.encode(): grants_of(role) for name, role in store.roles.items()},
-            b"authUsers": {name.encode(): roles_of(user) for name, user in store.users.items()},
+            b"authUsers": {name.encode(): user_record(user) for name, user in store.users.items()},
             b"cluster": {b"clusterVersion": b"%d.%d.0" % store.line},
             b"key": dict(store.history),
             b"members": members,
@@ -51,8 +56,34 @@ def sealed(database):
     return database + hashlib.sha256(database).digest()
 
 
-def roles_of(user):
-    return b"".join(short_field(3, role.encode()) for role in sorted(user.roles))
+def user_record(user):
+    hashed = b"" if user.password is None else short_field(2, HASHED + user.password.encode())
+    return hashed + b"".join(short_field(3, role.encode()) for role in sorted(user.roles))
+
+
+def with_other_auth(known, snapshot):
+    """Return the store and the source of a snapshot whose users and roles etcdpilot has replaced.
+
+    `known` has those of all snapshots that the members have written.
+    """
+    with opened(snapshot) as database:
+        tables, history = read_tables(database), tuple(database.table(b"key").items())
+        records = {name.decode(): each for name, each in database.table(b"authUsers").items()}
+    users = {}
+    for name, record in records.items():
+        user = MESSAGES["User"].FromString(record)
+        password = user.password.removeprefix(HASHED).decode() or None
+        users[name] = User(password, frozenset(role.decode() for role in user.roles))
+    roles = {
+        role.name: frozenset((ACCESS.index(x.kind), x.key, x.range_end) for x in role.permissions)
+        for role in tables.roles
+    }
+    auth = {"has_auth": tables.auth_enabled, "auth_revision": tables.auth_revision}
+    alike = [each for each in known if each[0].history == history]
+    store, source = max(
+        reversed(alike), key=lambda each: each[0].index == tables.progress.consistent_index
+    )
+    return replace(store, users=users, roles=roles, **auth), source
 
 
 def grants_of(role):

@@ -34,6 +34,7 @@ from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHE
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from etcdpilot.observing.probes.port_access import SOCKETS
 from lab.generators.simulate.world import disk, raft
+from lab.generators.simulate.world.database import with_other_auth
 from lab.generators.simulate.world.machine import (
     PANIC,
     UNITS,
@@ -426,7 +427,8 @@ class MemoryHost:
 def restored_data(world, snapshot, arguments):
     """What `etcdutl snapshot restore` writes."""
     flags = dict(flag[2:].partition("=")[::2] for flag in arguments)
-    store, source = world.databases[snapshot[-32:]]
+    known = world.databases
+    store, source = known.get(snapshot[-32:]) or with_other_auth(known.values(), snapshot)
     members = raft.first_members(flags["initial-cluster"], flags["initial-cluster-token"])
     own = next(each for each in members.values() if each.name == flags["name"])
     store = store.restored(members, int(flags.get("bump-revision", 0)))
