@@ -2,6 +2,7 @@
 
 import shutil
 
+from etcdpilot.state.generations import KEPT_FILE
 from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.variants import HOSTS
@@ -75,5 +76,6 @@ def test_the_advice_purges_the_ca_keys_from_a_shared_state(begin):
 def test_no_member_leaves_while_nothing_can_sign_for_its_successor(begin):
     user = begin(tls="signer")
     set_signer(user, user.site.new_signer("other"))
+    (user.site.state / KEPT_FILE).unlink()  # which has the command of the applied signer
     said = must(user, f"member replace etcd-1 --host {HOSTS[5]}", 2)
     assert "No signing key or command" in said and "✓ [" not in said

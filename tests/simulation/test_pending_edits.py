@@ -1,11 +1,14 @@
-"""The maintenance renews and repairs a cluster as its file was last applied."""
+"""Only `apply` applies the pending edits of a cluster file. Other commands take their purpose."""
 
 import pytest
 
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.generations import KEPT_FILE
 from lab.generators.simulate.actions import fault
-from lab.generators.simulate.variants import HOSTS
+from lab.generators.simulate.fatal_changes import WITHIN_THE_WATCH, set_lifetime
+from lab.generators.simulate.second_machine import clone_of, put_in_place
+from lab.generators.simulate.variants import HOSTS, OLD_PATCHED
+from lab.generators.simulate.world.machine import FATAL_OPTION
 from lab.support.extent import long_case
 from tests.simulation.story_steps import must, wait
 
@@ -112,3 +115,149 @@ def test_a_member_that_is_down_is_renewed(begin, command):
     wait(user, 300)
     said = user.type(command).text
     assert all(x.not_after > before[place].not_after for place, x in leaves(user).items()), said
+
+
+# ---- commands that a person types ----
+
+
+def edit_much(user):
+    """Turn TLS off, set an option, and remove a member."""
+    with user.site.editing() as document:
+        document["tls"] = {"mode": "off"}
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+        del document["members"][2]
+
+
+def running(user, option="max-txn-ops"):
+    return {each.options["name"]: each.options.get(option) for each in user.world.processes}
+
+
+def upgrade(user, release=OLD_PATCHED):
+    return f"upgrade {release} --etcd-dir {user.site.binaries(release)}"
+
+
+@pytest.mark.parametrize(
+    ("command", "members"),
+    [
+        ("restore latest", (0, 1, 2)),
+        (f"member add etcd-3 {HOSTS[3]}", (0, 1, 2, 3)),
+        ("member remove etcd-1", (0, 2)),
+        (upgrade, (0, 1, 2)),
+        long_case(f"member replace etcd-1 {HOSTS[3]}", (0, 1, 2)),
+        long_case(f"migrate --to {HOSTS[0]} --to {HOSTS[2]} --to {HOSTS[3]}", (0, 2, 3)),
+        long_case("pki rotate-ca", (0, 1, 2)),
+        long_case("pki renew", (0, 1, 2)),
+        long_case("restart", (0, 1, 2)),
+        long_case("backup schedule daily --on-members", (0, 1, 2)),
+    ],
+)
+def test_a_command_leaves_the_edits_that_are_not_its_purpose_to_apply(begin, command, members):
+    user = begin()
+    edit_much(user)
+    said = must(user, command(user) if callable(command) else command)
+    assert "stay pending" in said and "+ tls.mode: off" in said
+    assert running(user) == {f"etcd-{number}": None for number in members}
+    assert all(running(user, "cert-file").values())
+
+    must(user, "apply --allow-removal etcd-2")
+    staying = [f"etcd-{number}" for number in members if number != 2]
+    assert running(user) == dict.fromkeys(staying, "200")
+    assert not any(running(user, "cert-file").values())
+
+
+def test_a_recovery_takes_only_the_hosts_of_lost_members(begin):
+    user = begin()
+    fault(user, "lose", 1)
+    fault(user, "wipe", 2)
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+        document["members"][0]["host"] = HOSTS[4]
+        document["members"][1]["host"] = HOSTS[3]
+    must(user, "recover quorum")
+    assert {each.machine.address for each in user.world.processes} == {HOSTS[x] for x in (0, 2, 3)}
+    assert set(running(user).values()) == {None}
+
+
+def test_a_restore_at_another_site_takes_its_hosts_and_no_other_edit(begin):
+    user = begin(members=1)
+    fault(user, "lose", 0)
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+        document["members"][0]["host"] = HOSTS[3]
+    must(user, "restore latest")
+    assert user.world.leader.machine.address == HOSTS[3] and running(user) == {"etcd-0": None}
+
+
+@pytest.mark.parametrize(("before", "restored"), [(2000, 1 << 30), (1 << 29, 1 << 29)])
+def test_a_restore_shows_and_takes_a_higher_quota_only_if_the_backup_needs_it(
+    begin, before, restored
+):
+    user = begin(members=1)
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"quota-backend-bytes": before}
+    must(user, "apply")
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"quota-backend-bytes": 1 << 30, "max-txn-ops": 200}
+    said = must(user, "restore latest").partition("Type the name")[0]
+    assert ("This applies edits" in said) == (restored != before)
+    assert running(user, "quota-backend-bytes") == {"etcd-0": str(restored)}
+    assert running(user) == {"etcd-0": None}
+
+
+def test_an_edit_that_was_taken_back_after_an_interruption_is_not_restored(begin):
+    user = begin()
+    text = user.site.file.read_text()
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+    user.type("apply", killed_at="restart etcd")
+    user.site.file.write_text(text)
+    must(user, "restore latest")
+    assert set(running(user).values()) == {None}
+
+
+def test_what_a_colleague_has_applied_is_not_taken_for_pending(begin):
+    user = begin()
+    mine = clone_of(user)
+    with user.site.editing() as document:
+        document["etcd"]["watch-after-change"] = "20s"
+    must(user, "apply")
+    put_in_place(user, user.site.file.read_text(), mine.state)
+    assert "pending" not in must(user, f"member add etcd-3 {HOSTS[3]}")
+
+
+# ---- `apply` without a quorum ----
+
+
+def test_a_stopped_cluster_starts_as_it_ran_and_a_fatal_edit_is_rolled_back(begin):
+    user = begin()
+    must(user, "down")
+    set_lifetime(user, WITHIN_THE_WATCH)
+    assert user.type("apply").code != 0
+    user.world.pass_time(60)
+    assert running(user, FATAL_OPTION) == dict.fromkeys(user.site.first_members)
+    assert user.world.leader
+
+
+@pytest.mark.parametrize("members", [3, long_case(1), long_case(2)])
+def test_one_apply_starts_a_stopped_cluster_and_rolls_an_edit_out(begin, members):
+    user = begin(members=members)
+    must(user, "down")
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+    must(user, "apply")
+    assert running(user) == dict.fromkeys(user.site.first_members, "200")
+
+
+def test_an_edit_is_applied_at_once_if_the_members_do_not_start_without_it(begin):
+    user = begin()
+    must(user, "down")
+    for machine in user.world.machines.values():
+        for path, file in machine.files.items():
+            if path.endswith(".env"):
+                machine.files[path] = file._replace(
+                    content=file.content + b"ETCD_CLIENT_CERT_FILE=/no\n"
+                )
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+    assert "its file /no is missing" in must(user, "apply")
+    assert running(user) == dict.fromkeys(user.site.first_members, "200")

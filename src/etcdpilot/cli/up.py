@@ -215,7 +215,7 @@ def with_next_step(refusal: Refusal) -> Refusal:
 def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.refusals:
         return "\n".join(plans.refusal_lines(with_next_step(outcome.remaining.refusals[0])))
-    if outcome.remaining is not None and outcome.remaining.steps:
+    if outcome.leaves_edits or (outcome.remaining is not None and outcome.remaining.steps):
         return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
     if outcome.status is not None and outcome.status.stopped:
         return f"To end the maintenance:  {as_called(Command('member start {}', outcome.status.stopped))}"

@@ -19,7 +19,6 @@ import yaml
 from etcdpilot.clusterfile.defaults import listen_address
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.loaded import FilePlace
-from etcdpilot.clusterfile.settings import settings_of
 from etcdpilot.clusterfile.yamltree import Path, read_tree
 from etcdpilot.libs.yaml_text import (
     cut_flow,
@@ -62,25 +61,6 @@ def with_edit(text: str, edit: SpecEdit, place: FilePlace = HERE) -> str:
     if sections == ["etcd", "options"] and edit.value is None:
         return remove_option(text, key, place)
     return set_value(text, (*sections, key), edit.value, place)
-
-
-def with_same_edits(text: str, before: str, after: str, place: FilePlace) -> str:
-    """Make in `text` the edits of members and options that lead from `before` to `after`."""
-    old, new, own = (
-        {x.name: x for x in load(each, *place).spec.members} for each in (before, after, text)
-    )
-    for name in sorted(old.keys() & own.keys()):
-        if name not in new:
-            text = remove_member(text, name, place)
-            continue
-        if new[name].retire != old[name].retire:
-            text = set_member(text, name, "retire", new[name].retire or None, place)
-        if new[name].host != old[name].host:
-            text = set_host(text, name, new[name].host, place)
-    for key, value in settings_of(after).items() - settings_of(before).items():
-        if not key.startswith("members"):
-            text = with_edit(text, SpecEdit(key, value), place)
-    return text
 
 
 def set_value(

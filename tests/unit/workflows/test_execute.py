@@ -334,7 +334,7 @@ LOST = Refusal(
 def test_up_suggests_the_right_next_command(remaining: Plan | None, state: str, said: str) -> None:
     """`apply` would be refused while a member has lost its data."""
     status = SimpleNamespace(members=[SimpleNamespace(name="etcd-2", state=state)], stopped=())
-    outcome = SimpleNamespace(remaining=remaining, status=status, steps=0)
+    outcome = SimpleNamespace(remaining=remaining, status=status, steps=0, leaves_edits=False)
     chosen = SimpleNamespace(file=Path("cluster.yaml"), wanted=SimpleNamespace(name="dev"))
     with click.Context(click.Command("up"), obj={}):
         told = what_next(chosen, outcome)  # type: ignore[arg-type]

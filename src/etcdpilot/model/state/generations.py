@@ -56,12 +56,14 @@ class Authorship:
 @dataclass(frozen=True, slots=True)
 class AppliedFile:
     """The cluster file that was applied last. `made`: when its settings last changed. `digest`: of
-    its text. `changes`: from each applied file to the next, the oldest first."""
+    its text. `changes`: from each applied file to the next, the oldest first. `unfinished`: the
+    edits that a command has begun to apply, with the values of the last complete change."""
 
     made: Authorship
     digest: str
     settings: dict[str, str]
     changes: tuple[tuple[SettingChange, ...], ...] = ()
+    unfinished: tuple[SettingChange, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

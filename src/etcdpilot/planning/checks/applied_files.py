@@ -6,6 +6,7 @@ the file would take a change back. This also recognizes an old file with new edi
 
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from itertools import chain
 
 from etcdpilot.model.state.generations import AppliedFile, Authorship, SettingChange, Settings
@@ -16,6 +17,10 @@ MOST_CHANGES, MOST_KEYS = 50, 500  # that are remembered: the record must fit in
 INCIDENTAL = re.compile(
     r"(hosts|members\[.*\])\.ssh\b.*|hosts\.kubernetes\.(kubeconfig|context)|etcd\.source\b.*"
     r"|members\[.*\]\.retire|etcd\.options"
+)
+TUNABLE = re.compile(
+    r"(etcd|members\[[^]]*\])\.options\.|etcd\.timers|(hosts|members\[[^]]*\])\.service\.(settings|sandbox)"
+    r"|hosts\.kubernetes\.(resources|image|node-selector|tolerations)"
 )
 RETENTION = re.compile(r"backup\.(stream\.)?keep\b")
 
@@ -82,7 +87,40 @@ def after_applying(
     changes = (*applied.changes, new)[-MOST_CHANGES:] if new else applied.changes
     while len(changes) > 1 and sum(map(len, changes)) > MOST_KEYS:
         changes = changes[1:]
-    return AppliedFile(made if essential(new) else applied.made, digest, settings, changes)
+    made = made if essential(new) else applied.made
+    return AppliedFile(made, digest, settings, changes, applied.unfinished)
+
+
+def as_begun(applied: AppliedFile, before: AppliedFile | None) -> AppliedFile:
+    """Note the edits since `before` as unfinished. In the first record, those are all options."""
+    if before is None:
+        complete = {key: value for key, value in applied.settings.items() if not is_tunable(key)}
+    else:
+        merged = before.settings | {each.key: each.before for each in before.unfinished}
+        complete = {key: value for key, value in merged.items() if value is not None}
+    return replace(applied, unfinished=differences(complete, applied.settings))
+
+
+def is_tunable(key: str) -> bool:
+    """Tell whether this is an option of etcd or a setting of its service or pod.
+
+    Only a start shows whether etcd runs with a new value.
+    """
+    return bool(TUNABLE.match(key))
+
+
+def in_force(applied: AppliedFile, file: Settings) -> Settings:
+    """Return the applied settings, without the unfinished edits that the `file` has abandoned.
+
+    Such a change may have failed. An option that was corrected since is as untried as any other
+    edit, so it has its former value too.
+    """
+    settings: dict[str, str | None] = {**applied.settings}
+    for edit in applied.unfinished:
+        value = file.get(edit.key)
+        if value == edit.before or (value != edit.after and is_tunable(edit.key)):
+            settings[edit.key] = edit.before
+    return {key: value for key, value in settings.items() if value is not None}
 
 
 def edit_lines(edits: Iterable[SettingChange]) -> Iterator[str]:

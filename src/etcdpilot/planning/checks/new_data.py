@@ -83,11 +83,16 @@ def unprepared_clients(new: NewData) -> Iterator[Advice]:
         )
 
 
+def is_too_small(quota: int, size: int) -> bool:
+    """Tell whether a snapshot of this size nearly fills a quota. Both are in bytes."""
+    return 0 < quota < size * 1.25
+
+
 def small_quota(new: NewData) -> Iterator[Advice]:
     """Warn if the snapshot nearly fills the quota of a member."""
     size = new.source.size
     for member in new.members:
-        if 0 < member.quota < size * 1.25:
+        if is_too_small(member.quota, size):
             yield (
                 f"{new.source.name} has {size // MiB} MiB, and the quota of {member.name} is "
                 f"{member.quota // MiB} MiB: raise quota-backend-bytes if the members raise NOSPACE"

@@ -18,12 +18,20 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, WriteFiles
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.certificates import authority_steps, operator_due
-from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_refusal, lost_warnings
+from etcdpilot.planning.checks.data import (
+    crashing_members,
+    data_refusals,
+    lost_data,
+    lost_refusal,
+    lost_warnings,
+    once_others_run,
+)
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
 from etcdpilot.planning.checks.lifetimes import is_ending, renewals_of_leaving, untrusted_refusals
 from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.versions import install_steps
 from etcdpilot.planning.converge.services import enable_steps, installs_of_leaving, start_steps
 from etcdpilot.platforms.member_files import all_files
@@ -72,6 +80,34 @@ STARTS_FIRST = (
     "The members start at their old addresses first, because they would not find each other at the new ones. Then "
     "`apply` plans the other changes, and asks again."
 )
+
+
+AS_THEY_RAN = (
+    "There is no quorum, so the members start as they last ran. A second plan then gives them the edited settings, "
+    "one at a time. If they do not start without these, they all get them at once."
+)
+
+
+def start_before_edits(inputs: PlanningInput) -> Plan | None:
+    """Plan a start with the files that the members have, if that can give them their quorum back.
+
+    It cannot if the quorum needs a member that crashes, has a failed change, or has moved, or if
+    all that could start run already.
+    """
+    observed, rollout = inputs.observed, inputs.recorded.rollout
+    if observed.membership.quorum.holds or any(moved_members(inputs)):
+        return None
+    failing = {*crashing_members(inputs), *lost_data(inputs)}
+    failing |= rollout.unreliable(inputs.wanted) if rollout else set()
+    stopped = {name for name, host in observed.reachable.items() if not host.runs} - failing
+    if stopped.isdisjoint(observed.membership.voters):
+        return None
+    if not once_others_run(failing, observed).holds:
+        return None
+    starting = start_plan(inputs)
+    if starting.refusals or not starting.steps:
+        return None
+    return replace(starting, warnings=(*starting.warnings, AS_THEY_RAN), continues=True)
 
 
 def would_not_meet(inputs: PlanningInput) -> bool:

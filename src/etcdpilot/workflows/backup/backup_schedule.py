@@ -45,6 +45,7 @@ from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.applied_file import apply_retention
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
+from etcdpilot.workflows.change.purposes import edits_of_backups
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -209,6 +210,7 @@ def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, in
         goal=Goal.KEEP_HEALTHY,
         then=note,
         show_retention=with_retention_cut,
+        applies=edits_of_backups,
     )
 
 
@@ -218,7 +220,9 @@ def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -
 
     async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
         note_members(context.state, scheduled=False)
-        if await end_schedule_in(chosen.file, context.state, on_members=True):
+        is_edited = await end_schedule_in(chosen.file, context.state, on_members=True)
+        apply_retention(context.state, chosen.file, ("backup.on-members",))
+        if is_edited:
             on_edit()
 
     plan = partial(schedule_on_members, remove=True)

@@ -97,7 +97,8 @@ class SnapshotRestore:
     @property
     def change(self) -> Change:
         """Return this restore as a change, which `execute` plans, confirms, records and applies."""
-        return restore_change(self.options, self.plan, self.record)
+        path = self.snapshot.path if self.snapshot else None
+        return restore_change(self.options, self.plan, self.record, path)
 
     async def plan(self, context: ClusterContext) -> Plan:
         """Verify the snapshot, observe the cluster, and return the plan with what it loses.

@@ -31,6 +31,7 @@ from etcdpilot.planning.commands.restore import may_have_served, restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
 from etcdpilot.state.restores import begun, has_switched, in_preparation, last_restore, unfinished
+from etcdpilot.workflows.backup.restore_edits import RestoreEdits
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
@@ -383,7 +384,10 @@ def with_interrupted_options(options: RestoreOptions, state: StateFolder) -> Res
 
 
 def restore_change(
-    options: RestoreOptions, plan: Planner, record: Callable[[LockedContext], None]
+    options: RestoreOptions,
+    plan: Planner,
+    record: Callable[[LockedContext], None],
+    snapshot: Path | None = None,
 ) -> Change:
     """Return the change for a restore or a recovery, made of its `plan` and `record` functions.
 
@@ -396,4 +400,5 @@ def restore_change(
         lost=frozenset(options.lost),
         goal=Goal.KEEP_HEALTHY,
         agreement=Agreement.GOAL,
+        applies=RestoreEdits(options.lost, snapshot),
     )

@@ -1,17 +1,18 @@
-"""Takes the pending edits out of a cluster file, for changes that no person watches."""
+"""Takes the pending edits out of a cluster file, and keeps a copy of the applied one."""
 
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.applying.ca_signer import is_signing
-from etcdpilot.clusterfile.settings import settings_of, with_sections, with_settings
+from etcdpilot.clusterfile.settings import HIDDEN, settings_of, with_sections, with_settings
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
-from etcdpilot.model.state.generations import OTHER_RETENTION, AppliedFile, Settings
+from etcdpilot.model.state.generations import OTHER_RETENTION, AppliedFile, SettingChange, Settings
 from etcdpilot.model.state.retention import Retention, with_retention_of
-from etcdpilot.planning.checks.applied_files import after_applying, differences
+from etcdpilot.planning.checks.applied_files import after_applying, differences, in_force
 from etcdpilot.planning.repair.goal import distrusted, with_values, without_pending_edits
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.generations import keep_file, kept_file
@@ -21,8 +22,9 @@ from etcdpilot.workflows.change.applied_retention import (
     note_retention,
     recorded_file,
 )
-from etcdpilot.workflows.change.outdated_copies import digest_of, is_tracked
+from etcdpilot.workflows.change.outdated_copies import digest_of
 from etcdpilot.workflows.context.cluster_file import interpret, read_file
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 
 # They may have secrets, and are taken from the present file.
 NOT_KEPT = ("upkeep", "backup", "state", "token", "bootstrap")
@@ -58,26 +60,49 @@ def apply_retention(state: LockedState, path: Path, keys: tuple[str, ...]) -> No
             keep_file(state, updated, text)
 
 
-def as_applied(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
-    """Return the cluster as its file was last applied, without the edits that are still pending.
+def pending_edits(wanted: ClusterSpec, applied: AppliedFile) -> tuple[SettingChange, ...]:
+    """Return the edits of the cluster file that nobody has begun to apply.
 
-    It is `wanted` itself if no applied file is recorded, nothing is pending, or the cluster was
-    adopted again. Raises Refused if the former settings cannot be used any more.
+    Those of how to reach hosts and stores count at once. So do all if the cluster was adopted
+    again, because the file then says how it runs.
     """
-    generation, file = state.read(GENERATION), wanted.file
-    applied = generation.file if generation else None
-    if file is None or applied is None or not is_tracked(wanted):
-        return wanted
-    present = applied.settings if digest_of(file) == applied.digest else settings_of(file.text)
-    settings = without_pending_edits(present, applied.settings)
-    if settings == present:
-        keep_applied(state, applied, file.text)  # another machine may have applied it
-        return wanted
+    assert wanted.file is not None
+    if digest_of(wanted.file) == applied.digest:
+        return ()
+    present = settings_of(wanted.file.text)
     if any(each.key.startswith("adopted.") for each in differences(applied.settings, present)):
-        return wanted  # it was adopted again, so the file says how it runs
-    pending = [each.key for each in differences(settings, present)]
+        return ()
+    return differences(without_pending_edits(present, in_force(applied, present)), present)
+
+
+def as_applied(
+    wanted: ClusterSpec,
+    state: StateFolder,
+    applied: AppliedFile | None = None,
+    taken: Collection[SettingChange] = (),
+) -> ClusterSpec:
+    """Return the cluster as its file was last `applied`, with only the `taken` pending edits.
+
+    By default, the state says what was applied. The result is `wanted` itself if it has no such
+    record, or if nothing else is pending. Raises Refused if the former settings cannot be used.
+    """
+    applied, file = applied or recorded_file(wanted, state), wanted.file
+    if file is None or applied is None:
+        return wanted
+    edits = pending_edits(wanted, applied)
+    if not edits and not IS_DRY_RUN.get():  # another machine may have applied it
+        keep_applied(state, applied, file.text)
+    pending = [each.key for each in edits if each not in taken]
+    if not pending:
+        return wanted
+    present = settings_of(file.text)
+    settings = without_pending_edits(present, in_force(applied, present))
+    settings = with_values(settings, {each.key: each.after for each in taken})
     try:
-        text = applied_text(file, settings, kept_file(state, applied), wanted)
+        kept = kept_file(state, applied)
+        if kept is not None and taken:  # the settings have only digests of hidden values
+            kept = with_sections(kept, file.text, sections_with_secrets(taken))
+        text = applied_text(file, settings, kept, wanted)
         if any(key.startswith(SIGNER) for key in pending):
             text = with_working_signer(text, file, state)
         return interpret(text, Path(file.path))[0]
@@ -88,6 +113,12 @@ def as_applied(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
             remedy=Remedy("Undo the edits, or apply them:", Command("apply")),
             code="REF-008",
         ) from error
+
+
+def sections_with_secrets(edits: Collection[SettingChange]) -> set[str]:
+    """Name the sections, such as `tls.signer`, in which these edits set a hidden value."""
+    hidden = (edit.key for edit in edits if edit.after and edit.after.startswith(HIDDEN))
+    return {".".join(key.partition("[")[0].split(".")[:2]) for key in hidden}
 
 
 def applied_text(file: FileText, settings: Settings, kept: str | None, wanted: ClusterSpec) -> str:

@@ -1,22 +1,34 @@
 """Edits the cluster file in memory, and writes it once the user has agreed."""
 
+from __future__ import annotations
+
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import folder_of, read_bytes, read_text
 from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.errors import Problem, StalePlanError
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Problem, Refused, SpecError, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change.applied_retention import with_agreed_timers
+from etcdpilot.state.generations import kept_file
+from etcdpilot.workflows.change.applied_retention import recorded_file, with_agreed_timers
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Origin
-from etcdpilot.workflows.change.outdated_copies import outdated_first
+from etcdpilot.workflows.change.outdated_copies import digest_of, outdated_first
+from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context import cluster_context, cluster_file
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.workflows.change.pending_edits import Basis
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +41,8 @@ class EditedFile:
     wanted: ClusterSpec
     warnings: tuple[Problem, ...]
     wanted_before: ClusterSpec
-    on_disk: str  # differs from `before` if a repair or the maintenance leaves edits out
+    on_disk: str  # differs from `before` if pending edits are left out
+    basis: Basis | None = None  # how `before` was made, unless it had to be the file as it is
 
     @property
     def differs(self) -> bool:
@@ -40,7 +53,7 @@ class EditedFile:
     def users_file(self) -> FileText:
         """Return the cluster file as it is on the disk, for the check whether it is outdated.
 
-        The text that a repair plans from is older on purpose.
+        The text that a change plans from is older on purpose.
         """
         return FileText(str(self.path), self.on_disk)
 
@@ -53,9 +66,28 @@ class EditedFile:
             return self.on_disk
         if self.on_disk == self.before:
             return text
-        from etcdpilot.clusterfile.edit import with_same_edits
+        from etcdpilot.clusterfile.merge import with_same_edits
 
-        return with_same_edits(self.on_disk, self.before, text, self.place)
+        try:
+            return with_same_edits(self.on_disk, self.before, text, self.place)
+        except SpecError as error:
+            raise Refused(
+                f"This command's edit of {self.path} conflicts with the edits that are pending there.",
+                why=error.what,
+                remedy=Remedy("Undo those edits, or apply them first:", Command("apply")),
+                code="REF-008",
+            ) from error
+
+    def limiting(self, change: Change) -> Change:
+        """Return the change with plans that say which pending edits they apply, and which not."""
+        basis = self.basis
+        if basis is None:
+            return change
+
+        async def limit(context: cluster_context.ClusterContext, plan: Plan) -> Plan:
+            return basis.judged(await change.limit(context, plan), context, change)
+
+        return replace(change, limit=limit)
 
     @property
     def place(self) -> FilePlace:
@@ -64,17 +96,16 @@ class EditedFile:
 
 
 async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
-    """Read the cluster file, and apply the edit of `change` in memory.
+    """Read the cluster file, leave out its pending edits, and make that of `change` in memory.
 
     Raises Refused if such a change belongs to kubeadm, or to the operator's resource.
     """
     on_disk = read_text(path)
     before = change.basis or on_disk
     wanted, warnings = cluster_file.interpret(before, path)
-    if change.leaves_edits:
-        from etcdpilot.workflows.change.applied_file import as_applied
-
-        wanted = as_applied(wanted, state)
+    basis = await without_other_edits(wanted, state, change)
+    if basis is not None:
+        wanted = basis.wanted
         before = wanted.file.text if wanted.file else before
     text = before
     wanted_before = wanted
@@ -99,7 +130,34 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
         wanted = with_agreed_timers(wanted, state)
     if change.origin is Origin.FIRST_RELEASE:
         wanted = first_release.spec_as_in_first_release(wanted)
-    return EditedFile(path, before, text, wanted, warnings, wanted_before, on_disk)
+    file = EditedFile(path, before, text, wanted, warnings, wanted_before, on_disk, basis)
+    file.to_write(text)  # a conflict is refused before the user is asked
+    return file
+
+
+async def without_other_edits(
+    wanted: ClusterSpec, state: StateFolder, change: Change
+) -> Basis | None:
+    """Take out the pending edits that are not the purpose of `change`.
+
+    Returns None if the file counts as it is: a repair has chosen its text, the cluster does not
+    exist yet, or no other version of the file is recorded as applied.
+    """
+    if change.applies is every_edit or change.basis is not None or wanted.file is None:
+        return None
+    if wanted.is_from_resource and change.command in RESTORES:
+        from etcdpilot.workflows.change.pending_edits import basis_for_resource
+
+        return await basis_for_resource(change, wanted, state)
+    applied = recorded_file(wanted, state)
+    if applied is None or (applied.digest == digest_of(wanted.file) and kept_file(state, applied)):
+        return None  # without importing the parser of cluster files, which takes 0.2 s
+    identity = state.identity()
+    if identity is None or not identity.formed:
+        return None
+    from etcdpilot.workflows.change.pending_edits import basis_for
+
+    return await basis_for(change, wanted, state, applied)
 
 
 def replace_text(path: Path, before: str, after: str) -> None:

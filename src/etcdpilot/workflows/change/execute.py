@@ -1,8 +1,9 @@
 """Changes a cluster. Every command that does so goes through this module.
 
-`execute` takes the locks, reads the cluster file and edits it in memory (`edited_file.py`). A stage
-(`stages.py`) then plans, asks, writes the file and carries out the steps. It plans again if the
-cluster changed in the meantime (`plan_loop.py`), and judges the result (`final_checks.py`).
+`execute` takes the locks, and reads the cluster file. It leaves out the pending edits that are not
+the purpose of the change (`pending_edits.py`), and makes its own in memory (`edited_file.py`). A
+stage (`stages.py`) then plans, asks, writes the file and carries out the steps. It plans again if
+the cluster changed in the meantime (`plan_loop.py`), and judges the result (`final_checks.py`).
 Until the user has agreed, the cluster file, the state directory and the hosts stay as they were.
 
 A change may have further stages (`Change.then`). Each is planned from a new observation,
@@ -68,7 +69,7 @@ async def execute(
         while True:
             # "Nothing to do" is only said if it is true of all stages.
             shows_empty = change.then is None and not steps_done
-            stage = Stage(context, change, dialog, record, shows_empty)
+            stage = Stage(context, file.limiting(change), dialog, record, shows_empty)
             outcome = await run_stage(stage, file)
             show_outcome(outcome)
             steps_done += outcome.steps
@@ -135,7 +136,8 @@ async def next_stage_of_ca_change(stage: Stage, outcome: ChangeOutcome) -> Chang
     from etcdpilot.workflows.context.named_secrets import copy_certificates
 
     has_more = await copy_certificates(context.wanted, context.state)
-    return Change("apply", plan=change.plan, waived=change.waived) if has_more else None
+    again = Change("apply", plan=change.plan, waived=change.waived, applies=change.applies)
+    return again if has_more else None
 
 
 async def execute_external(
@@ -164,7 +166,7 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
     async with cluster_context.open_cluster(file.wanted, state, file.warnings) as context:
         await context.hosts.watch_lost(change.lost)
         context.waived = change.waived
-        planning = plan_if_allowed(context, change)
+        planning = plan_if_allowed(context, file.limiting(change))
         plan = await if_current(context, planning, file.users_file)
         plan = await change.with_retention(context, plan)
         if dialog is not None:

@@ -29,12 +29,13 @@ from etcdpilot.model.state.generations import (
     AppliedFile,
     Authorship,
     Generation,
+    SettingChange,
     Settings,
 )
 from etcdpilot.model.state.retention import RETENTION_KEYS, Retention, with_retention_of
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
-from etcdpilot.planning.checks.applied_files import after_applying
+from etcdpilot.planning.checks.applied_files import after_applying, as_begun
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
@@ -69,6 +70,7 @@ class StageGenerations:
     needs_steps: bool = False  # without a step, the stage says nothing about `files`
     applies_retention: bool = False  # otherwise, an edit of `keep` in `files` stays pending
     has_begun: bool = False
+    unfinished_before: tuple[SettingChange, ...] = ()  # the edits that earlier commands had begun
     # The parts of the state as the copy in the backups should have them.
     copied: dict[str, str] = field(default_factory=dict)
 
@@ -99,16 +101,16 @@ class StageGenerations:
             self.copied = self.copied | {CAS: ""}
         await self._copy_state(CAS)
 
-    async def finish(self, file: FileText | None) -> None:
+    async def finish(self, file: FileText | None, *, completes: bool = False) -> None:
         """Record the finished generation, and renew the state's copy in the backups.
 
         The copy is renewed if the recovery key is new, or steps have changed the CAs, the cluster
         ID or the logins. This is also called if there was no step. `file` is the cluster file as it
-        is now.
+        is now. If the stage `completes` it, no edit of an earlier command is unfinished any more.
         """
         last = (file,) if self.applied_files and file is not None else ()
         first = () if self.has_begun else self.applied_files
-        await self._record((*first, *last), is_finished=True)
+        await self._record((*first, *last), is_finished=True, completes=completes)
         backup, state = self.context.wanted.backup, self.context.state
         has_new_key = last and backup and backup.recovery_key != state.read(COPIED_FOR)
         if has_new_key:
@@ -141,7 +143,9 @@ class StageGenerations:
             self.copied = self.copied | {each: digests[each] for each in parts}
             await renew_state_copy(wanted, state, waits=state.command not in RESTORES)
 
-    async def _record(self, files: tuple[FileText, ...], *, is_finished: bool) -> None:
+    async def _record(
+        self, files: tuple[FileText, ...], *, is_finished: bool, completes: bool = False
+    ) -> None:
         """Write the generation, with these files as applied, to the state and then to the hosts.
 
         A new one is made only if steps have begun, or the file or the state has changed.
@@ -155,13 +159,12 @@ class StageGenerations:
         made = authorship(
             UPKEEP if context.automatic else state.command, parent, context.clock.now()
         )
-        before = applied = parent.file if parent else None
-        if is_tracked(context.wanted):
-            for file in files:
-                agreed = None if self.applies_retention else agreed_settings(state, applied)
-                applied = with_file(applied, file, made, agreed)
-        elif files and self.applies_retention:
-            note_retention(state, Retention.of(context.wanted.backup))
+        before = parent.file if parent else None
+        applied = self._with_files(before, files, made)
+        if files and applied is not None:
+            applied = self._with_progress(
+                applied, before, is_finished=is_finished, completes=completes
+            )
         has_edits = applied is not None and (before is None or applied.made != before.made)
         is_news = self.has_begun or (files and parent and parent.parts != digests_of_parts(state))
         if has_edits or (is_news and context.wanted.abilities.records_generation):
@@ -181,6 +184,35 @@ class StageGenerations:
             note_had(state, context.wanted.file.path, None if is_unseen else applied)
         if self.has_begun or files:
             await publish(context, parent, self.on_hosts, may_replace_others=bool(files))
+
+    def _with_files(
+        self, applied: AppliedFile | None, files: tuple[FileText, ...], made: Authorship
+    ) -> AppliedFile | None:
+        """Return the record with these files as applied. Without a record, note the retention."""
+        wanted, state = self.context.wanted, self.context.state
+        if is_tracked(wanted):
+            for file in files:
+                agreed = None if self.applies_retention else agreed_settings(state, applied)
+                applied = with_file(applied, file, made, agreed)
+        elif files and self.applies_retention:
+            note_retention(state, Retention.of(wanted.backup))
+        return applied
+
+    def _with_progress(
+        self,
+        applied: AppliedFile,
+        before: AppliedFile | None,
+        *,
+        is_finished: bool,
+        completes: bool,
+    ) -> AppliedFile:
+        """Note which edits are unfinished: those of this stage until its end, and earlier ones."""
+        if not is_finished:
+            self.unfinished_before = before.unfinished if before else ()
+            return as_begun(applied, before)
+        if completes:
+            return replace(applied, unfinished=())
+        return replace(applied, unfinished=self.unfinished_before) if self.has_begun else applied
 
 
 def with_file(

@@ -16,6 +16,7 @@ from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.purposes import Purpose, no_edit
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 if TYPE_CHECKING:
@@ -83,6 +84,9 @@ async def no_limit(context: ClusterContext, plan: Plan) -> Plan:
 class Change:
     """Describes what a user wants to be changed.
 
+    It plans from the cluster file as that was last applied, plus its own `edit`, and the pending
+    edits that it `applies`.
+
     `then` is called when the steps are done, and returns the next stage, if there is one. The locks
     are taken for `command` and `lost` of the first stage.
     """
@@ -104,7 +108,7 @@ class Change:
     limit: Limit = no_limit  # cuts down or refuses each plan, also those of later stages
     consent: Consent = NO_CONSENT
     basis: str | None = None  # the text to plan from, in place of that of the cluster file
-    leaves_edits: bool = False  # it plans from the cluster file as that was last applied
+    applies: Purpose = no_edit  # selects the pending edits of the cluster file that it applies
     rejoining: tuple[str, ...] = ()  # members that later changes add, after this one's removal
     repair_id: str = ""  # of the `repair` that it is a part of
     # adds to a plan what a narrower `keep` deletes; without it, such an edit stays pending
@@ -159,3 +163,4 @@ class ChangeOutcome:
     status: Status | None = None
     remaining: Plan | None = None  # what the cluster file still requires, if that was checked
     edited: bool = False  # whether the command has changed the cluster file
+    leaves_edits: bool = False  # whether the cluster file has edits that wait for `apply`

@@ -60,9 +60,13 @@ async def plan(context: ClusterContext, *, is_apply: bool = False) -> Plan:
     full_plan = plan_from_inputs(context, inputs, ends_watches=is_apply)
     if is_apply:
         full_plan = with_inputs_required(context, inputs, full_plan)
-    if inputs.has_formed:
+    if not inputs.has_formed:
+        return await with_stored_backups(context, full_plan)
+    if full_plan.start.quorum.holds:
         return full_plan
-    return await with_stored_backups(context, full_plan)
+    from etcdpilot.workflows.change.former_start import after_former_start
+
+    return after_former_start(context, inputs, full_plan)
 
 
 def with_inputs_required(context: ClusterContext, inputs: PlanningInput, full_plan: Plan) -> Plan:

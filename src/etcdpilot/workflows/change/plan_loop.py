@@ -10,7 +10,7 @@ from datetime import timedelta
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
-from etcdpilot.model.errors import StalePlanError, VotersDiffer
+from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError, VotersDiffer
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
@@ -27,7 +27,7 @@ from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
 from etcdpilot.workflows.change.room import with_room_to_join
 from etcdpilot.workflows.change.way_back import record_given_up
-from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext, FormerStart, LockedContext
 
 FRESH = timedelta(seconds=3)
 ATTEMPTS = 5  # plans, if the cluster keeps changing, for example because members are starting
@@ -78,6 +78,10 @@ async def follow_plans(
             await follow_plan(stage, plan, generations)
             if not plan.continues or is_saved_plan:
                 break
+        except (ClusterFailed, HostFailed):
+            if context.former_start is not FormerStart.PLANNED or is_saved_plan:
+                raise
+            context.former_start = FormerStart.FAILED  # so the next plan tries the edit
         except StalePlanError as error:
             needs_repair = isinstance(error, VotersDiffer) and not change.repair_id
             if attempt == attempts or is_saved_plan or needs_repair:
@@ -141,6 +145,8 @@ async def plan_if_allowed(
         cautions = await require_lost(context, change.lost)
 
     context.clearance = None
+    if context.former_start is FormerStart.PLANNED:
+        context.former_start = FormerStart.NOT_NEEDED
     plan = await change.plan(context)
     plan = await change.limit(context, plan)
     plan = replace(plan, warnings=(*plan.warnings, *cautions))

@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from etcdpilot.drivers.registry import driver_of
+from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import RESTORES
@@ -64,10 +65,13 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
         restore = last_restore(context.state)
         if restore:
             note_new_addresses(context.wanted, context.state, dict(restore.kept))
-    await generations.finish(FileText(str(file.path), text))
+    completes = stage.change.goal is Goal.MATCH_FILE and not stage.change.repair_id
+    completes |= stage.change.command in RESTORES
+    await generations.finish(FileText(str(file.path), text), completes=completes)
 
     status = await final_status(stage, last, needs_more=remaining is not None)
-    return ChangeOutcome(wanted, first, last, steps_done, status, remaining, file.differs)
+    is_left = bool(file.basis and file.basis.left)
+    return ChangeOutcome(wanted, first, last, steps_done, status, remaining, file.differs, is_left)
 
 
 async def run_external_stage(stage: Stage) -> ChangeOutcome:
@@ -113,6 +117,7 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     before = FileText(str(file.path), file.before)
     after = FileText(str(file.path), file.text)
     current = await require_current(stage.context, file.users_file)
+    require_newest_basis(stage.context, file)
     applies_file = stage.change.goal is Goal.MATCH_FILE or file.differs
     applies_file |= stage.change.command in RESTORES
     if not applies_file and reissues_all(stage):
@@ -122,11 +127,24 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     return StageGenerations(stage.context, current, applied_files, applies_retention=narrows)
 
 
+def require_newest_basis(context: ClusterContext, file: EditedFile) -> None:
+    """Raise StalePlanError if the edits that are left out may have been applied elsewhere."""
+    newest = context.newest_generation
+    if file.basis is None or not file.basis.left or newest is None or newest.file is None:
+        return
+    if newest.file.settings != file.basis.applied.settings:
+        raise StalePlanError(
+            "Another version of the cluster file was applied last than this command had read.",
+            why=f"That was {newest.file.made}.",
+            remedy="Run the same command again.",
+        )
+
+
 def reissues_all(stage: Stage) -> bool:
     """Tell whether the stage reissues all certificates as the cluster file describes them.
 
-    `pki renew` and `pki rotate-ca` roll out its key type, lifetime and signer. They refuse any
-    other edit, and later renewals must not take theirs back.
+    `pki renew` and `pki rotate-ca` roll out its key type, lifetime and signer, and later renewals
+    must not take these back.
     """
     is_reissue = stage.change.command in ("pki renew", "pki rotate-ca")
     return is_reissue and stage.context.wanted.issues_certificates

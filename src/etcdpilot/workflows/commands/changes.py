@@ -19,6 +19,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.rotation import PHASES
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.purposes import every_edit
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -48,7 +49,9 @@ def apply(
 
     checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
     plan = partial(operations.plan, is_apply=True)
-    change = Change("apply", plan=plan, waived=checks, show_retention=with_retention_cut)
+    change = Change(
+        "apply", plan=plan, waived=checks, show_retention=with_retention_cut, applies=every_edit
+    )
     if not new_password:
         return change
     from etcdpilot.workflows.change.new_passwords import with_new_passwords

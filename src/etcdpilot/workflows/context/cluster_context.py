@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -50,6 +51,14 @@ if TYPE_CHECKING:
 RELEASE = "etcd.version"
 
 
+class FormerStart(Enum):
+    """Says what has become of a start with the settings that last ran: see `former_start.py`."""
+
+    NOT_NEEDED = auto()
+    PLANNED = auto()
+    FAILED = auto()
+
+
 @dataclass(eq=False, repr=False)
 class ClusterContext:
     """One cluster: its cluster file, state directory, hosts and members."""
@@ -64,6 +73,7 @@ class ClusterContext:
     written: ClusterSpec | None = None  # as in its file, without what a first start has resolved
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
     waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
+    former_start: FormerStart = FormerStart.NOT_NEEDED
     newest_generation: Generation | None = None  # as the last check for outdated copies found it
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
     kept_at: dict[Step, str] = field(default_factory=dict)  # where each has put old data

@@ -141,6 +141,21 @@ async def require_consent_of_resource(wanted: ClusterSpec, command: str, *, edit
         raise needs_pause(name, has_own_file=not pods.resource)
 
 
+async def running_file(wanted: ClusterSpec) -> str | None:
+    """Return the cluster file of the spec that a resource's members last got, if that is known."""
+    from etcdpilot.clusterfile.resource import file_text, revision_of
+
+    assert wanted.pods is not None
+    pods = wanted.pods
+    name = ResourceName(pods.namespace, wanted.name, pods.context)
+    api = api_factory.open_api(pods.kubeconfig, pods.context)
+    resource = await api.get(ETCD_CLUSTER, name.namespace, name.name)
+    running = resource.get("status", {}).get("runningSpec") if resource else None
+    if resource is None or running is None or pods.resource != revision_of(resource):
+        return None
+    return file_text({**resource, "spec": json.loads(running)}, name, pods.tools_image)
+
+
 def spec_is_changed_there(name: ResourceName, command: str) -> Refused:
     change = name.kubectl("edit")
     match command.split():

@@ -43,6 +43,7 @@ from etcdpilot.state.users import password_record
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
+from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context.adopted_state import assume_member
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.external import open_members
@@ -218,11 +219,11 @@ def taking_over(given: PodsAsked, *, encrypted: bool) -> Change:
 
     async def settle(context: ClusterContext, moved: ChangeOutcome) -> Change | None:
         """The peers change to https if they have used http: see `with_peers_of_chart`."""
-        return Change(COMMAND) if context.wanted.former else None
+        return Change(COMMAND, applies=every_edit) if context.wanted.former else None
 
-    if encrypted:
-        return Change(COMMAND, plan=plan, edit=begin, goal=Goal.KEEP_HEALTHY, then=settle)
-    return Change(COMMAND, plan=plan, edit=begin)
+    # It builds the cluster of the file, as the first `apply` does.
+    change = Change(COMMAND, plan=plan, edit=begin, applies=every_edit)
+    return replace(change, goal=Goal.KEEP_HEALTHY, then=settle) if encrypted else change
 
 
 async def require_rights(wanted: ClusterSpec, needs: dict[str, str]) -> None:

@@ -51,6 +51,7 @@ from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.open_operations import forget_destruction
+from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import left_machines
 
@@ -203,6 +204,7 @@ async def destroy(
         lost=gone,
         record=destruction.begin,
         goal=Goal.STOP,
+        applies=every_edit,  # it configures nothing, and frees the hosts of the file and the state
         agreement=Agreement.GOAL_AND_SEQUEL if known else Agreement.GOAL,
     )
     outcome = await execute(path, root, change, dialog)

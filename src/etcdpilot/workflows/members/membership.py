@@ -28,6 +28,7 @@ from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
+from etcdpilot.workflows.change.purposes import machine_of, new_member
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -63,7 +64,7 @@ def add(
                 raise error
         return planned
 
-    return Change(f"member add {name}", plan, edit)
+    return Change(f"member add {name}", plan, edit, applies=new_member(name))
 
 
 def with_member(
@@ -140,6 +141,7 @@ def remove(name: str) -> Change:
         planner(partial(external_members.leave, name=name)),
         edit,
         waived=frozenset({ABSENT}),
+        applies=new_member(name),  # to take it out of the file again
     )
 
 
@@ -185,7 +187,8 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
             external_members.note_replaced(context, name)
 
     plan = planner(partial(external_members.substitute, name=name, host=host))
-    return Change(f"member replace {name}", plan, edit, record=record, waived=waived)
+    command = f"member replace {name}"
+    return Change(command, plan, edit, record=record, waived=waived, applies=machine_of(name))
 
 
 def assume_replacement(name: str, old: str, file: CurrentFile) -> None:
@@ -310,7 +313,7 @@ def move(name: str, place: str) -> Change:
         refusals = unreachable_refusals(frozenset({name}), inputs.observed)
         return dataclasses.replace(planned, refusals=tuple(refusals))
 
-    return Change(f"member update {name}", plan, edit)
+    return Change(f"member update {name}", plan, edit, applies=machine_of(name))
 
 
 DEFAULT_PEER_PORT = 2380

@@ -25,6 +25,7 @@ from etcdpilot.releases.automatic import find_release
 from etcdpilot.releases.local_binaries import HERE, has_own_directory, named
 from etcdpilot.releases.shelf import Shelf
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
+from etcdpilot.workflows.change.purposes import way_to
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.v2_store import has_to_end_v2, stages_without_v2
 
@@ -78,7 +79,8 @@ def upgrade_through(
             stages += stages_without_v2(command, terms) if is_one_step(before, release) else ()
         is_present = release == now and release != way[-1]
         stage = upgrade_to(str(release), shelf.directory_of(release))
-        stages.append(Change(command) if is_present else replace(stage, command=command))
+        stage = Change(command) if is_present else replace(stage, command=command)
+        stages.append(replace(stage, applies=way_to(release, last=way[-1])))
     if len(stages) > 1:
         stages[0] = rehearsing(stages[0], way)
     return in_sequence(stages)
@@ -138,7 +140,7 @@ def upgrade_to(version: str, directory: str | None) -> Change:
             text = set_option(text, ENABLE_V2, "true", file.place)
         return text
 
-    return Change(f"upgrade {version}", edit=edit)
+    return Change(f"upgrade {version}", edit=edit, applies=way_to(Version.parse(version)))
 
 
 def would_lose_v2(wanted: ClusterSpec, target: Version) -> bool:

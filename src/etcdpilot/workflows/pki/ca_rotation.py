@@ -24,6 +24,7 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.change.purposes import edits_of_issuing
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.pki.deliveries import RESTART, back_up_clients, delivery_steps
 
@@ -85,7 +86,14 @@ class CaRotation:
             if self.asks and self.show is not None and self.phases[number] is RotationPhase.DONE:
                 note_answer(context.state)
 
-        return Change("pki rotate-ca", plan=plan, record=record, goal=Goal.KEEP_HEALTHY, then=then)
+        return Change(
+            "pki rotate-ca",
+            plan=plan,
+            record=record,
+            goal=Goal.KEEP_HEALTHY,
+            then=then,
+            applies=edits_of_issuing,
+        )
 
     async def plan_up_to(self, context: ClusterContext, phase: RotationPhase) -> Plan:
         """The plan up to a phase, or the rest of an interrupted one."""

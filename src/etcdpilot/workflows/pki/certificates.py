@@ -23,6 +23,7 @@ from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.purposes import edits_of_issuing
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.machines import machines_in
@@ -95,7 +96,9 @@ def rescue(*, new_authority: bool) -> Change:
         from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
 
         plan = partial(plan_rescue, new_authority=new_authority)
-        return Change("pki rescue", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+        return Change(
+            "pki rescue", plan, goal=Goal.KEEP_HEALTHY, then=then, applies=edits_of_issuing
+        )
 
     async def members(context: ClusterContext, before: ChangeOutcome) -> Change | None:
         if [type(step) for step in context.done] == [IssueOperatorCertificate]:
@@ -196,7 +199,14 @@ def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
         own = operator(context.state)
         show(Renewed(own.not_after if own else None, new, others))
 
-    return Change("pki renew", plan, goal=Goal.KEEP_HEALTHY, then=compare, shortfall=left_out_hosts)
+    return Change(
+        "pki renew",
+        plan,
+        goal=Goal.KEEP_HEALTHY,
+        then=compare,
+        shortfall=left_out_hosts,
+        applies=edits_of_issuing,
+    )
 
 
 async def left_out_hosts(context: ClusterContext) -> LeftUnhealthy | None:

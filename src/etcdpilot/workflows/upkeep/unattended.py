@@ -200,10 +200,6 @@ def what_was_done(plan: Plan | None) -> list[str]:
 def change_for(change: AutomaticChange) -> Change:
     """Return the change for the maintenance, or for a person who applies its proposal. Neither
     applies a pending edit of the cluster file."""
-    return replace(change_of_action(change), leaves_edits=True)
-
-
-def change_of_action(change: AutomaticChange) -> Change:
     from etcdpilot.workflows.members import space
 
     match change.action:
