@@ -60,6 +60,7 @@ DECLINED = ("member add", "member remove", "member replace", "upgrade", "restart
 # Only during these commands may a member lose its data. An acknowledged write may exist on only two
 # of three members. If one of them is being replaced, the other one has the last copy.
 STEADY = ("set", "restart", "upgrade", "defrag", "backup", "pki", "upkeep", "up", "decline")
+WITHOUT_DRAFT = ("set", "user", "password", "decline", "destroy")
 RETENTIONS = ("1h", "2h", "3h", "4h")
 
 
@@ -82,7 +83,17 @@ def draw(seed: int, length: int = 0, *, hosts: bool = False) -> Sequence:
     if chance.random() < 0.2:
         killed = Fault(draw_moment(chance, timed=False), ("kill", "controller"))
         commands.append(Command(("destroy",), (killed,)))
-    return replace(sequence, commands=tuple(commands))
+    return replace(sequence, commands=with_drafts(commands, Random(f"drafts {seed}")))
+
+
+def with_drafts(commands: list[Command], chance: Random) -> tuple[Command, ...]:
+    """Put a pending edit of the cluster file before half of the commands."""
+    drafted = list[Command]()
+    for command in commands:
+        if command.words[0] not in WITHOUT_DRAFT and chance.random() < 0.5:
+            drafted.append(Command(("draft",)))
+        drafted.append(command)
+    return tuple(drafted)
 
 
 def draw_variant(chance: Random, *, hosts: bool) -> Variant:

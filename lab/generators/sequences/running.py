@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.generators.faults.running import allow_another_try, is_held
+from lab.generators.sequences.machines import machines_of
 from lab.generators.sequences.places import Place, Undo, interrupted_command, run_etcdpilot
 from lab.generators.sequences.sequence import (
     Command,
@@ -44,6 +45,7 @@ SUGGESTED = re.compile(
 )
 APPLY = ("apply", "--yes")
 UPKEEP = ("upkeep", "run")
+DRAFTED, FIRST_DRAFT = "max-txn-ops", 1000
 
 
 class Violation(Exception):
@@ -115,6 +117,8 @@ class Runner:
         self.removed: set[str] = set()  # members whose removal the user has confirmed
         self.undo: list[tuple[float, Undo]] = []  # when a fault ends, and how
         self.also: list[tuple[Words, RunningCommand]] = []
+        self.wants_draft = False  # before the next command
+        self.drafted = ""  # the value of `DRAFTED`, until `apply` is typed
 
     def live(self, sequence: Sequence) -> None:
         self.place.start(sequence)
@@ -136,6 +140,9 @@ class Runner:
             return
         words: Words
         match command.words:
+            case ("draft",):
+                self.wants_draft = True
+                return
             case ("decline", *declined):
                 self.decline(tuple(declined))
                 return
@@ -165,6 +172,8 @@ class Runner:
             case _:
                 words = self.typed(command.words)
         self.agree(command.words)
+        if self.wants_draft:
+            self.draft()
         before = self.member_ids()
         code, output = self.disturb(words, command.faults)
         self.finish(words, code, output, before)
@@ -173,8 +182,26 @@ class Runner:
             self.note(also, going.process.returncode, going.output.read_text())
             self.finish(also, going.process.returncode, going.output.read_text(), before)
         self.also.clear()
+        self.require_draft_pending(words)
         if command.words[0] in ("restore", "recover") and command.words[-1] != "nospace":
             self.begin_writing()
+
+    def draft(self) -> None:
+        """Give an option a value that it never had, and do not apply that."""
+        self.wants_draft, self.drafted = False, str(FIRST_DRAFT + self.found.commands)
+        self.place.edit(DRAFTED, self.drafted)
+        self.found.said.append(f"{time.strftime('%X')} sets {DRAFTED} to {self.drafted}")
+
+    def require_draft_pending(self, words: Words) -> None:
+        """The edit must still be in the cluster file, and no running etcd may have it."""
+        if not self.drafted:
+            return
+        if f"{DRAFTED}: {self.drafted}\n" not in self.place.file.read_text():
+            raise Violation(f"`{' '.join(words)}` has dropped a pending edit from the cluster file")
+        setting = re.compile(rf"(?i){DRAFTED.replace('-', '.')}.{self.drafted}")
+        for name in sorted(self.place.running()):
+            if setting.search(machines_of(self.place).settings(name)):
+                raise Violation(f"`{' '.join(words)}` has given a pending edit to {name}")
 
     def typed(self, words: Words) -> Words:
         """The command with all its arguments."""
@@ -273,6 +300,8 @@ class Runner:
 
     def note(self, words: Words, code: int | None, output: str) -> None:
         self.found.commands += 1
+        if words[0] == "apply":
+            self.drafted = ""
         self.found.said.append(
             f"{time.strftime('%X')} $ etcdpilot {' '.join(words)}\n{output}[{code}]"
         )

@@ -13,7 +13,8 @@ The first lines describe the cluster. `with auth`, `without tls` and `adopted LA
 Each command has a line. Below it are the faults that begin while it runs, each with its moment.
 Steps have the numbers that the command prints. `before step 2`: step 2 was announced, but has not
 begun. `after step 2`: it is done, but this is not recorded yet. `at 300 ms`: 300 ms after the start
-of the command.
+of the command. After `draft`, the next command finds an edit in the cluster file that is not
+applied.
 """
 
 from __future__ import annotations

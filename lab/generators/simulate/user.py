@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import PLAIN_COPIES
 from lab.generators.simulate import advice, company, consent, folder, in_pods, sharing, unapplied
-from lab.generators.simulate.commands import LOOKING, MAINTAINING, STOPPING
+from lab.generators.simulate.commands import LOOKING, STOPPING
 from lab.generators.simulate.terminal import KILLED, Result
 from lab.generators.simulate.variants import HOSTS
 from lab.generators.simulate.world.api import EtcdApi
@@ -44,7 +44,8 @@ class User:
         self.meanwhile = []  # what happens after each of the next steps, if anything
         self.regret = None  # its judge, in a sequence of `regrets.py`
         self.images = {}  # of the disks, by machine
-        self.intended = unapplied.wishes_of(site)  # when a command last began to apply the file
+        self.intended = unapplied.wishes_of(site)  # as far as a command has begun to apply it
+        self.last_settings = {}  # with which each member was last seen to run
 
     def say(self, text):
         self.transcript.append(f"# {text}")
@@ -110,17 +111,18 @@ class User:
             return self.site.run(words, killed_at, self.between_steps)
         world, ledger = self.world, self.world.ledger
         changes, earlier, backups = world.changes, ledger.consent, consent.backups_of(self)
-        before = unapplied.before_repair(self) if name == "repair" else None
+        before = unapplied.before_command(self, name, words)
         begun = sharing.begun(StateFolder(self.site.state)) if name == "restore" else None
         if begun and begun.verb == name:  # the user confirms it again
             ledger.consent = consent.EVERYTHING
         ledger.begin(consent.consent_of(world, name, words, backups), backups)
         result = self.site.run(words, killed_at, self.between_steps)
         ledger.end(result.text, is_killed=result.code == KILLED)
-        if before:
-            for problem in unapplied.harm_of_repair(self, before):
-                world.promises.harm(problem)
+        for problem in unapplied.harm_of(self, name, before):
+            world.promises.harm(problem)
         if world.changes == changes and result.code != KILLED:
+            if result.code == 0:
+                unapplied.intend(self, before)
             ledger.consent = earlier
             return result
         has_stopped = ledger.consent and sharing.begun(StateFolder(self.site.state))
@@ -129,8 +131,8 @@ class User:
         elif has_stopped or (earlier >= 0 and not consent.names_backup(name, words)):
             ledger.consent &= ledger.owed  # a restore covers later writes until the members stop
         is_outdated = result.error.get("code") == "TOOL-005"  # it has applied nothing
-        if name not in ("repair", "upkeep run", *MAINTAINING) and not is_outdated:
-            self.intended = unapplied.wishes_of(self.site)
+        if not is_outdated:
+            unapplied.intend(self, before)
         return result
 
     def between_steps(self):
