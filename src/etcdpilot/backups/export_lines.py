@@ -150,7 +150,10 @@ def _line(fields: dict[str, object]) -> Line:
     lease = read_lease(str(fields.get("lease", "0")))
     if "directory" in fields:
         return V2Directory(_bytes(fields, "directory"), lease)
-    return Pair(_bytes(fields, "key"), _bytes(fields, "value"), lease)
+    pair = Pair(_bytes(fields, "key"), _bytes(fields, "value"), lease)
+    if not pair.key:
+        raise ValueError("its key is empty")
+    return pair
 
 
 def _logins(fields: dict[str, Any]) -> V2Logins:

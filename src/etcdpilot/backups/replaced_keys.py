@@ -1,4 +1,4 @@
-"""The keys that `kv undo` has replaced, in a file that outlasts etcd's compaction.
+"""The keys that `kv undo` or `kv import` has replaced, in a file that outlasts etcd's compaction.
 
 The file is JSON. With `backup.encrypt-to`, it is compressed and encrypted like a backup. A key
 without `value` did not exist.
@@ -8,13 +8,17 @@ without `value` did not exist.
 """
 
 import json
+import tempfile
 from base64 import b64decode, b64encode
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from datetime import datetime
+from functools import partial
 from pathlib import Path
+from typing import BinaryIO, cast
 
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.atomic_writes import PIECE, write_private
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.files.user_files import read_bytes
 from etcdpilot.libs.key_value import KeyValue
@@ -27,25 +31,58 @@ ENCRYPTED = b"age-encryption.org/"
 ReplacedKeys = Mapping[bytes, KeyValue | None]
 
 
-def save_replaced(keys: ReplacedKeys, root: Path, keyring: Keyring, now: datetime) -> Path:
-    """Write them below a state directory, for this user alone. Raise OSError or SpecError."""
-    rows = []
-    for key, stored in keys.items():
-        row: dict[str, object] = {"key": b64encode(key).decode()}
-        if stored is not None:
-            row |= {"value": b64encode(stored.value).decode(), "lease": stored.lease}
-        rows.append(row)
-    content = json.dumps({"etcdpilot": FORMAT, "version": VERSION, "keys": rows}).encode()
-    if len(content) > REPLACED_KEYS.largest:
-        raise SpecError(f"They need more than {REPLACED_KEYS.largest_text}.")
-    if keyring.settings.encrypt_to:
-        from etcdpilot.libs.envelope.streams import sealed
+class ReplacedKeysWriter:
+    """Collects replaced keys in a file without a name, so that they need not fit in memory."""
 
-        content = sealed(content, keyring.sealing().recipients)
-    path = root / FOLDER / f"{now:%Y%m%dT%H%M%S.%f}Z{ENDING}"
-    make_private_directory(path.parent, "The folder for replaced keys")
-    write_private(path, content)
-    return path
+    def __init__(self, spool: BinaryIO) -> None:
+        self._spool, self._separator = spool, b""
+        self._failure: OSError | None = None
+        self._write(b'{"etcdpilot": "%s", "version": %d, "keys": [' % (FORMAT.encode(), VERSION))
+
+    def add(self, key: bytes, stored: KeyValue | None) -> None:
+        """Add a key with its present value, or None if it does not exist."""
+        row = b'{"key": "%s"' % b64encode(key)
+        if stored is not None:
+            row += b', "value": "%s", "lease": %d' % (b64encode(stored.value), stored.lease)
+        self._write(self._separator + row + b"}")
+        self._separator = b", "
+
+    def _write(self, text: bytes) -> None:
+        """Append to the spool. `save` reports a failure, and a spool that is too large."""
+        try:
+            if self._failure is None and self._spool.tell() <= REPLACED_KEYS.largest:
+                self._spool.write(text)
+        except OSError as error:
+            self._failure = error
+
+    def save(self, root: Path, keyring: Keyring, now: datetime) -> Path:
+        """Write them below a state directory, for this user alone. Raise OSError or SpecError."""
+        self._write(b"]}")
+        if self._failure is not None:
+            raise self._failure
+        if self._spool.tell() > REPLACED_KEYS.largest:
+            raise SpecError(f"They need more than {REPLACED_KEYS.largest_text}.")
+        path = root / FOLDER / f"{now:%Y%m%dT%H%M%S.%f}Z{ENDING}"
+        make_private_directory(path.parent, "The folder for replaced keys")
+        self._spool.seek(0)
+        if not keyring.settings.encrypt_to:
+            write_private(path, self._spool)
+            return path
+        from etcdpilot.libs.envelope.streams import seal
+
+        with tempfile.TemporaryFile() as encrypted:
+            pieces = iter(partial(self._spool.read, PIECE), b"")
+            seal(pieces, encrypted.write, keyring.sealing().recipients)
+            encrypted.seek(0)
+            write_private(path, encrypted)
+        return path
+
+
+@contextmanager
+def collecting_replaced() -> Iterator[ReplacedKeysWriter]:
+    """Yield a writer. Unless it is saved, nothing is left of its keys."""
+    with tempfile.SpooledTemporaryFile(PIECE) as spool:
+        yield ReplacedKeysWriter(cast(BinaryIO, spool))
 
 
 def read_replaced(path: Path, keyring: Keyring) -> ReplacedKeys:

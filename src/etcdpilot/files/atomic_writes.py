@@ -6,7 +6,9 @@ import os
 import pwd
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
+from typing import BinaryIO
 
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.values import dataclass
@@ -14,6 +16,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
+PIECE = 2**20  # of an open file that is copied
 ACL = "system.posix_acl_access"
 
 
@@ -49,7 +52,7 @@ def find_owner(text: str) -> Owner:
 
 def write_private(
     path: Path,
-    data: bytes,
+    data: bytes | BinaryIO,
     mode: int = 0o600,
     owner: Owner | None = None,
     directory: int | None = None,
@@ -67,7 +70,12 @@ def write_private(
 
 @contextmanager
 def staged(
-    path: Path, data: bytes, mode: int, owner: Owner | None, directory: int | None, acl: bytes
+    path: Path,
+    data: bytes | BinaryIO,
+    mode: int,
+    owner: Owner | None,
+    directory: int | None,
+    acl: bytes,
 ) -> Iterator[Callable[[], None]]:
     """Write the temporary file of `write_private`, and yield the function that renames it."""
     place = Path(path.name) if directory is not None else path
@@ -84,7 +92,10 @@ def staged(
             os.setxattr(handle, ACL, acl)
         os.fchmod(handle, mode)
         with os.fdopen(handle, "wb") as file:
-            file.write(data)
+            if isinstance(data, bytes):
+                file.write(data)
+            else:
+                file.writelines(iter(partial(data.read, PIECE), b""))
         yield lambda: rename_durably(temporary, place, directory)
     except BaseException as error:
         delete(temporary, directory)

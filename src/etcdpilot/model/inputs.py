@@ -55,7 +55,7 @@ KEY_VALUE = InputKind("the value of a key", 32 * MIB, "standard input of `kv put
 EXPORT_LINE = InputKind(
     "a line of a key export", 128 * MIB, "`kv import`, `kv diff`, `upgrade --v2-export`"
 )
-REPLACED_KEYS = InputKind("the keys that `kv undo` has replaced", GIB, "`kv undo --backup`")
+REPLACED_KEYS = InputKind("a file of replaced keys", GIB, "`kv undo --backup`")
 FLANNEL_PREFIX = "/k8s/network"  # where `kv flannel` writes, and what `env --for flannel` prints
 FLANNEL_NETWORK = InputKind("flannel's network configuration", MIB, "`kv flannel`", 100)
 CFSSL_JSON = InputKind("a JSON file for cfssl", MIB, "`pki gencert`, `pki sign`", 100)

@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 import os
 import random
+import shlex
 import subprocess
 import threading
 from collections.abc import AsyncIterator
@@ -165,23 +166,59 @@ def test_a_large_import_is_sent_in_requests_that_etcd_accepts(new_etcd_cluster: 
         imported(cluster, [Pair(b"/big", b"x" * 40_000)])
 
 
-def test_an_export_that_was_cut_short_is_called_that(
+def advised(said: bytes, verb: str) -> list[str]:
+    """Return the arguments of the command that the output advises."""
+    (line,) = (each for each in said.decode().splitlines() if f" kv {verb} " in each)
+    words = shlex.split(line)
+    return words[words.index("kv") + 1 :]
+
+
+def test_an_export_that_was_cut_short_writes_nothing(
     etcd_cluster: LocalCluster, tmp_path: Path
 ) -> None:
-    kv(etcd_cluster, "put", "/e/x", "1")
+    delete_all_keys(etcd_cluster)
+    imported(etcd_cluster, [Pair(b"/e/%03d" % number, b"old") for number in range(700)])
     file, whole = tmp_path / "cut", kv(etcd_cluster, "export", "/e/")
+    kv(etcd_cluster, "put", "/e/000", "newer")
+    before, all_lines = stored(etcd_cluster), whole.splitlines(keepends=True)
+    without_end = b"".join(all_lines[:-1])
+    too_large = write_line(Pair(b"/e/large", b"x" * 1_600_000)).encode()
+    for text, cause in (
+        (without_end, b"is incomplete"),
+        (without_end + whole, b"is incomplete"),
+        (whole + without_end, b"is incomplete"),
+        (b"".join(all_lines[:-2] + all_lines[-1:]), b"its last line says 700"),
+        (whole + b"700 keys exported\n", b":703 is not a line"),
+        (without_end + b'{"key": "", "value": ""}\n{"end": true, "keys": 701}', b"key is empty"),
+        (without_end + too_large + b'\n{"end": true, "keys": 701}', b"too large"),
+    ):
+        refused = run(etcd_cluster, "kv", "import", "-", stdin=text, code=None)
+        assert refused.returncode in (2, 3) and cause in refused.stderr
+        assert stored(etcd_cluster) == before
+    for text in (b"", all_lines[0]):
+        said = run(etcd_cluster, "kv", "import", "-", stdin=text, code=2).stderr
+        assert b"No key was imported" in said and (b"is empty" in said) == (not text)
+
     file.write_bytes(whole[:-30])
-    assert b"is not a line" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
-    without_end = b"".join(whole.splitlines(keepends=True)[:-1])
-    for text in (without_end, without_end + whole, whole + without_end):
-        file.write_bytes(text)
-        assert b"is incomplete" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
-    for text in (b"", b"\n", whole.splitlines(keepends=True)[0]):
-        file.write_bytes(text)
-        said = run(etcd_cluster, "kv", "import", str(file), code=2).stderr
-        assert b"No key was imported" in said and (b"is empty" in said) == (not text.strip())
-    file.write_bytes(without_end)
     assert b"is incomplete" in run(etcd_cluster, "kv", "diff", "/e/", str(file), code=2).stderr
+    said = run(etcd_cluster, "kv", "import", str(file), code=2).stderr
+    assert stored(etcd_cluster) == before
+    assert b"699 keys written" in kv(etcd_cluster, *advised(said, "import"))
+    assert stored(etcd_cluster)[0] == (b"/e/000", b"old")
+    delete_all_keys(etcd_cluster)
+
+
+def test_the_printed_command_takes_an_import_back_after_a_compaction(etcd_cluster):
+    delete_all_keys(etcd_cluster)
+    imported(etcd_cluster, [Pair(b"/e/a", b"old"), Pair(b"/e/b", b"same"), Pair(b"/e/c", b"1")])
+    export = kv(etcd_cluster, "export", "/e/")
+    kv(etcd_cluster, "put", "/e/a", "newer")
+    kv(etcd_cluster, "del", "/e/c")
+    said = run(etcd_cluster, "kv", "import", "-", stdin=export).stderr
+    later = call_with_client(etcd_cluster, lambda client: client.kv.put("/e/b", "later"))
+    call_with_client(etcd_cluster, lambda client: client.kv.compact(later.header.revision))
+    kv(etcd_cluster, *advised(said, "undo"), "--yes")
+    assert stored(etcd_cluster) == [(b"/e/a", b"newer"), (b"/e/b", b"later")]
     delete_all_keys(etcd_cluster)
 
 

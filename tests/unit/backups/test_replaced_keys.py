@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from etcdpilot.backups.keyring import KEY_FILES, Keyring
-from etcdpilot.backups.replaced_keys import read_replaced, save_replaced
+from etcdpilot.backups.replaced_keys import collecting_replaced, read_replaced
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import SpecError
@@ -13,6 +13,13 @@ from etcdpilot.model.spec.backups import BackupKeys
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 KEYS = {b"/a\xff": KeyValue(b"/a\xff", b"\0hush", 0, 0, 0, -7), b"/absent": None}
+
+
+def save_replaced(keys, root, keyring, now):
+    with collecting_replaced() as replaced:
+        for key, stored in keys.items():
+            replaced.add(key, stored)
+        return replaced.save(root, keyring, now)
 
 
 def test_it_is_private_and_keeps_values_leases_and_absent_keys(tmp_path):

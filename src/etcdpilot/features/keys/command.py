@@ -21,7 +21,8 @@ from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_momen
 from etcdpilot.console.selecting.invocation import DRY_RUN, Invocation
 from etcdpilot.console.text import columns, printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
-from etcdpilot.features.keys.export_commands import diff, export, import_
+from etcdpilot.features.keys.export_commands import diff, export
+from etcdpilot.features.keys.import_command import import_
 from etcdpilot.features.keys.undo_command import undo
 from etcdpilot.files.user_files import STANDARD_INPUT, read_bytes, read_text
 from etcdpilot.model.advice import Command, Remedy

@@ -1,6 +1,7 @@
 """Reads files of exports, line by line."""
 
 import asyncio
+import json
 import tempfile
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -13,10 +14,12 @@ from typing import BinaryIO
 from etcdpilot.backups.export_lines import End, Head, Line, Pair, read_line
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.user_files import opened, read_lines
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import EXPORT_LINE
 
 AT_ONCE = 256
+NOT_IMPORTED = "No key was imported."
 
 
 @dataclass
@@ -25,6 +28,7 @@ class Exports:
 
     starts: list[int] = field(default_factory=list)  # the first line of each
     gap: str = ""  # why the first incomplete one is incomplete
+    cut: SpecError | None = None  # of a broken line, which is an error unless it is the last
     _keys: int | None = None  # of the present one; None after its end
 
     def note(self, number: int, line: Line) -> None:
@@ -40,11 +44,17 @@ class Exports:
                 self._lacks(f"its last line says {line.keys}")
             self._keys = None
 
+    def may_be_cut(self, text: str) -> bool:
+        """Tell whether this broken line can be where an export was cut off."""
+        return self._keys is not None and text.startswith('{"') and not is_json(text)
+
     def end(self) -> None:
         if not self.starts:
             self.gap = "The export is empty. The command that wrote it may have failed."
         elif self._keys is not None:
             self._lacks("its last line is missing")
+            if self.cut is not None:
+                self.gap += f" {self.cut.what}"
 
     def _lacks(self, reason: str) -> None:
         which = f" that begins in line {self.starts[-1]}" if len(self.starts) > 1 else ""
@@ -54,29 +64,72 @@ class Exports:
         )
 
 
-async def lines_of(source: str, exports: Exports) -> AsyncIterator[Line]:
-    """All lines, which are also noted in `exports`. `-` is standard input. SpecError for a line
-    that is none: before the first line, unless the input is a pipe, which can be read only once."""
-    with opened(source) as file:
-        if file.seekable():
-            start = file.tell()
-            _survey(file, source)
-            file.seek(start)
-        numbered = read_lines(file, source, EXPORT_LINE)
-        # In a thread: an input that comes slowly shall not hold up the writes that are on their
-        # way.
+def is_json(text: str) -> bool:
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError):
+        return False
+    return True
+
+
+@dataclass(frozen=True)
+class ExportFile:
+    """A file of exports that can be read several times, also if it came through a pipe."""
+
+    file: BinaryIO
+    source: str
+    start: int
+
+    async def lines(self, exports: Exports) -> AsyncIterator[Line]:
+        """Yield all lines, and note them in `exports`. SpecError for a line that is none."""
+        self.file.seek(self.start)
+        numbered = read_lines(self.file, self.source, EXPORT_LINE)
+        # In a thread: a slow disk shall not hold up the requests that are on their way.
         while part := await asyncio.to_thread(lambda: list(islice(numbered, AT_ONCE))):
-            for line in _parsed(part, source, exports):
+            for line in _parsed(part, self.source, exports):
                 yield line
         exports.end()
+
+    async def checked_lines(self, on_purpose: Command | None) -> AsyncIterator[Line]:
+        """Yield all lines, and then raise SpecError if an export is incomplete.
+
+        The error advises `on_purpose`, the command that imports it all the same. Without one, only
+        an incomplete export that has no key is an error.
+        """
+        exports, has_keys = Exports(), False
+        async for line in self.lines(exports):
+            has_keys = has_keys or isinstance(line, Pair)
+            yield line
+        if exports.gap and not has_keys:
+            export = Command("kv export PREFIX > FILE")
+            raise SpecError(exports.gap, remedy=Remedy(f"{NOT_IMPORTED} To export keys:", export))
+        if exports.gap and on_purpose is not None:
+            how = f"{NOT_IMPORTED} Export again. To import the keys that it has:"
+            raise SpecError(exports.gap, remedy=Remedy(how, on_purpose))
+
+
+@contextmanager
+def export_file(source: str) -> Iterator[ExportFile]:
+    """Open a file, a pipe, or `-` for standard input. A pipe is read to its end first."""
+    with opened(source) as given, _seekable(given, source) as file:
+        yield ExportFile(file, source, file.tell())
 
 
 def _parsed(numbered: Iterable[tuple[int, str]], source: str, exports: Exports) -> Iterator[Line]:
     for number, text in numbered:
-        if text.strip():
+        if not text.strip():
+            continue
+        if exports.cut is not None:
+            raise exports.cut
+        try:
             line = read_line(text, number, source)
-            exports.note(number, line)
-            yield line
+        except SpecError as error:
+            if not exports.may_be_cut(text):
+                raise
+            exports.cut = error
+            continue
+        exports.note(number, line)
+        yield line
 
 
 def _survey(file: BinaryIO, source: str) -> Exports:

@@ -40,7 +40,9 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @click.argument("names", metavar="PREFIX", nargs=-1, type=click.UNPROCESSED)
 @at_option("Undo the changes after", "--since", "--at")
 @click.option("--revision", type=click.IntRange(1), help="Go back to this revision.")
-@BACKUP(help="Go back to the keys of this backup, or to those that an earlier `kv undo` has saved.")
+@BACKUP(
+    help="Go back to the keys of this backup, or to those that `kv undo` or `kv import` has saved."
+)
 @flag("--only-missing", help="Bring back deleted keys, and change no other.")
 @flag("--drop-leases", help="Also write keys whose lease has ended. They never expire.")
 @flag("--include-leased", help="Also change leased keys, such as held locks.")
@@ -109,7 +111,7 @@ async def carry_out(
         again = repetition(past, prefix, revision, earlier, options)
         done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed."
         go_on = Remedy(f"{done} To continue:", again)
-        return Remedy(way_back(plan, saved) if saved else None, go_on)
+        return Remedy(way_back(plan.prefix, plan.revision, saved) if saved else None, go_on)
 
     counter = views.Counter(call.wants_json)
     async with past.where.client() as client:
@@ -217,16 +219,18 @@ def show_result(work: KeyUndo, saved: Path | None) -> None:
     for why, keys in work.left_out.items():
         click.echo(f"! {why}: {some_of(keys)}")
     if work.undone:
-        say(way_back(work.plan, saved), err=True)
+        say(way_back(work.plan.prefix, work.plan.revision, saved), err=True)
 
 
-def way_back(plan: UndoPlan, saved: Path | None) -> Remedy:
-    """Word the command that gives the replaced keys their values again."""
+def way_back(
+    prefix: bytes, revision: int, saved: Path | None, options: Sequence[str] = ()
+) -> Remedy:
+    """Word the command that gives the replaced keys the values that they had at `revision`."""
     if saved is None:
-        back = Command("kv undo {} --revision {}", plan.prefix, plan.revision)
+        back = Command("kv undo {} --revision {}", prefix, revision).plus("{}", list(options))
         return Remedy("To take this back before a compaction, with all later changes:", back)
-    back = Command("kv undo {} --backup {}", plan.prefix, saved).plus("{}", decryption_options())
-    return Remedy("To take this back:", back)
+    back = Command("kv undo {} --backup {}", prefix, saved)
+    return Remedy("To take this back:", back.plus("{}", [*options, *decryption_options()]))
 
 
 def decryption_options() -> list[str]:

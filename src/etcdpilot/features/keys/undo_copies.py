@@ -1,4 +1,4 @@
-"""Keeps the keys that `kv undo` replaces, and plans the way back from that file."""
+"""Keeps the keys that `kv undo` and `kv import` replace, and plans the way back from that file."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.replaced_keys import read_replaced, save_replaced
+from etcdpilot.backups.replaced_keys import ReplacedKeysWriter, collecting_replaced, read_replaced
 from etcdpilot.console.advice import warn
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.features.keys.arguments import KeyCluster
@@ -18,6 +18,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.state.directory import root_without_file
 from etcdpilot.workflows.keys.undo import UndoPlan, plan_undo
 
+NOT_SAVED = "The present keys cannot be saved, so the way back ends with etcd's next compaction."
+
 
 def keyring_for(where: KeyCluster) -> Keyring:
     """Return the cluster's keys. A cluster file that only lies here may be that of another."""
@@ -27,17 +29,21 @@ def keyring_for(where: KeyCluster) -> Keyring:
 async def keep_replaced(plan: UndoPlan, where: KeyCluster, client: CoreClient) -> Path | None:
     """Save the present keys of a plan. If that fails, warn, and return None."""
     header = (await client.kv.range(plan.prefix, prefix=True, count_only=True)).header
+    with collecting_replaced() as replaced:
+        for reversal in plan.reversals:
+            replaced.add(reversal.key, reversal.now)
+        return save_replaced(replaced, where, header.cluster_id)
+
+
+def save_replaced(replaced: ReplacedKeysWriter, where: KeyCluster, cluster_id: int) -> Path | None:
+    """Save these keys in the cluster's state directory. If that fails, warn, and return None."""
     try:
         keyring = keyring_for(where)
-        state = keyring.state
-        root = state.root if state else root_without_file(as_hex(header.cluster_id))
-        keys = {each.key: each.now for each in plan.reversals}
-        return save_replaced(keys, root, keyring, datetime.now(UTC))
+        root = keyring.state.root if keyring.state else root_without_file(as_hex(cluster_id))
+        return replaced.save(root, keyring, datetime.now(UTC))
     except (EtcdpilotError, OSError) as error:
         why = error.what if isinstance(error, EtcdpilotError) else f"{error}."
-    warn(
-        f"The present keys cannot be saved, so the way back ends with etcd's next compaction. {why}"
-    )
+    warn(f"{NOT_SAVED} {why}")
     return None
 
 

@@ -8,7 +8,7 @@ from etcdpilot.console.advice import warn
 from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.keys.arguments import KeyCluster
-from etcdpilot.features.keys.export_files import Exports, lines_of
+from etcdpilot.features.keys.export_files import ExportFile
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Logins
@@ -66,17 +66,16 @@ async def not_served(connection: ClusterConnection) -> ClusterFailed:
     )
 
 
-async def import_to_v2(where: KeyCluster, source: str, *, only_missing: bool) -> Imported:
+async def import_to_v2(
+    where: KeyCluster, file: ExportFile, on_purpose: Command | None, *, only_missing: bool
+) -> Imported:
     """The whole export is checked before the first key is written. It can be repeated."""
-    exports = Exports()
-    lines = [line async for line in lines_of(source, exports)]
-    if exports.gap:
-        raise SpecError(exports.gap, remedy="Nothing was imported. Export again.")
+    lines = [line async for line in file.checked_lines(on_purpose)]
     try:
         nodes = list(nodes_of(lines))
     except UnicodeDecodeError:
         raise SpecError(
-            f"{source} has a key or a value that is not text. Nothing was imported.",
+            f"{file.source} has a key or a value that is not text. Nothing was imported.",
             why="The v2 API stores only UTF-8.",
         ) from None
     logins = (line for line in lines if isinstance(line, V2Logins))

@@ -231,8 +231,27 @@ class KeyImport:
     def _put(self, pair: Pair, *, previous: bool) -> Put:
         return Put(pair.key, pair.value, self._leases.get(pair.lease, 0), previous)
 
+    async def require_fits(self, pair: Pair) -> None:
+        """Raise Refused if this key is too large for etcd, without writing it."""
+        never = [If(pair.key, Aspect.VERSION, "<", 0)]
+        try:
+            await self.client.kv.txn(never, [Put(pair.key, pair.value)], timeout=CALL_SECONDS)
+        except Rejected as no:
+            if any(words in no.text for words in TOO_BIG):
+                raise self._too_big(pair, no) from None
+        except UnknownOutcome:
+            pass  # the writes try again, and report a cluster that stays away
+
     async def _missing(self, chunk: Sequence[Pair]) -> Sequence[Pair]:
         """Those whose key is not there, or has another value that is to be replaced."""
+        return [
+            pair
+            for pair, found in zip(chunk, await self.present(chunk), strict=True)
+            if found is None or not (self.only_missing or found.value == pair.value)
+        ]
+
+    async def present(self, chunk: Sequence[Pair]) -> list[KeyValue | None]:
+        """Return each of these keys as the cluster has it now, or None if it is missing."""
         try:
             answer = await self.client.kv.txn(
                 (), [Get(pair.key) for pair in chunk], timeout=CALL_SECONDS
@@ -243,12 +262,8 @@ class KeyImport:
             half = len(chunk) // 2
             if "operations" in no.text:
                 self._operations = max(1, min(self._operations, half))
-            return [*await self._missing(chunk[:half]), *await self._missing(chunk[half:])]
-        return [
-            pair
-            for pair, found in zip(chunk, map(found_key, answer.results), strict=True)
-            if found is None or not (self.only_missing or found.value == pair.value)
-        ]
+            return [*await self.present(chunk[:half]), *await self.present(chunk[half:])]
+        return list(map(found_key, answer.results))
 
 
 def found_key(answer: object) -> KeyValue | None:
