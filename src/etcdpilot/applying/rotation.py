@@ -89,7 +89,8 @@ def settle(names: tuple[str, ...], state: LockedState, began: str, now: datetime
     keys."""
     for name in names:
         retire_authority(state, name, key_id(state, name))
-    note_rotation(state, Rotation(RotationPhase.DONE, names, began, now.isoformat()))
+    ended = Rotation(RotationPhase.DONE, names, began, now.isoformat(), awaits_backup=True)
+    note_rotation(state, ended)
 
 
 def key_id(state: LockedState, name: str) -> str:

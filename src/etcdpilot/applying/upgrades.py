@@ -37,6 +37,8 @@ from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
 from etcdpilot.state.last_backup import note_backup
+from etcdpilot.state.records import REHEARSAL
+from etcdpilot.state.rotation import note_final_backup
 from etcdpilot.state.store_patience import store_patience
 
 PATIENCE = 60.0
@@ -45,12 +47,32 @@ SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five sec
 
 async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
     """It is the first step of an upgrade, so the previous upgrade must be complete by then."""
+    if step.names_new_cas:
+        return await save_with_new_cas(step, context)
     await cluster_version_reached(context)
     with store_patience(waits=not step.is_urgent):
         await save_in_any_store(step, context)
 
 
-async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> None:
+async def save_with_new_cas(step: SaveSnapshot, context: StepContext) -> None:
+    """Its manifest stops a restore that would bring the former CAs back. A rehearsal may write to
+    no store, and its CAs are not those of production."""
+    try:
+        problems = await save_in_any_store(step, context)
+    except (HostFailed, SpecError) as error:
+        problems = [error.summary]
+    if problems and not context.state.read(REHEARSAL):
+        raise HostFailed(
+            context.wanted.name,
+            "The CAs are replaced, but not every backup store has a backup that names the new ones.",
+            why=" ".join((*problems, "A restore from there could bring the former CAs back.")),
+            remedy=Remedy("On a machine where the store works, run:", Command("backup save")),
+        )
+    note_final_backup(context.state)
+
+
+async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> list[str]:
+    """Return why stores of the cluster file lack it."""
     name = await choose_source(context.connection)
     connection, wanted = context.connection, context.wanted
     v2 = v2_exporter(connection, wanted, context.hosts)
@@ -59,6 +81,7 @@ async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> None:
     may_stay_local = step.is_urgent or not context.state.places.is_shared or not stores
     fallback = [StoreSpec(str(context.state.backups))] if may_stay_local else []
     Keyring.of(wanted, context.state).sealing()  # only the holder of the lock can make missing keys
+    problems: list[str] = []
     while True:
         try:
             store = context.open_store((stores or fallback).pop(0))
@@ -67,16 +90,21 @@ async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> None:
         except (HostFailed, SpecError) as error:
             if not (stores or fallback):
                 raise
+            problems.append(error.summary)
             context.tell(f"! {error.summary}\n  Saving in {(stores or fallback)[0].store} instead.")
     if stores:
         saved = await with_copy(saved, wanted, context.state, store, context.open_store)
+        if not saved.copy:
+            problems.append(f"{stores[0].store} has no copy.")
     made = saved.manifest
     now, cluster_id = context.clock.now(), as_hex(made.cluster_id or 0)
     found = LastBackup(made.name, saved.where, made.revision, made.taken_at, now, cluster_id)
-    note_backup(context.state, found)
+    if not (problems and step.names_new_cas):  # otherwise it would count as the final backup
+        note_backup(context.state, found)
     context.snapshots.append(saved.where)
     for warning in saved.warnings:
         context.tell(warning)
+    return problems
 
 
 async def require_no_alarm(context: StepContext) -> None:

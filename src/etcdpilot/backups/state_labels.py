@@ -68,7 +68,8 @@ def newest_label(stored: StoredBackups) -> StateLabel | None:
         timelines |= {*attribution.relatives, *attribution.own.timelines} & {*attribution.heads}
     labels = (*(each.state for each in stored.manifests), *map(StateLabel.in_name, stored.files))
     own = (each for each in labels if each and each.timeline in timelines)
-    return max(own, key=lambda each: each.version, default=None)
+    # A manifest from within a change does not announce the copy that is stored right after it.
+    return max(own, key=lambda each: (each.version, bool(each.recovery_key)), default=None)
 
 
 def has_former_cas(state: StateFolder, stored: StoredBackups) -> bool:

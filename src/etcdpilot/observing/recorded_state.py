@@ -26,7 +26,7 @@ from etcdpilot.state import records
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
 from etcdpilot.state.record_types import PairRecords
-from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation
+from etcdpilot.state.rotation import all_authorities, awaits_backup, beside_place, ended_rotation
 from etcdpilot.state.users import root_passwords
 
 if TYPE_CHECKING:
@@ -58,6 +58,7 @@ def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
         key_hashes=state.read(records.ISSUED),
         rotation=state.rotation(),
         rotated=ended_rotation(state),
+        awaits_backup=awaits_backup(state),
         backed_up=backup.taken_at if (backup := state.read(records.LAST_BACKUP)) else None,
         beside=tuple(
             kept for name in state.authorities() if (kept := authority_beside(state, name))

@@ -1,5 +1,6 @@
 """The CAs of a cluster during and after a rotation. Its phase decides which of two signs."""
 
+from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -13,6 +14,17 @@ def ended_rotation(state: StateFolder) -> datetime | None:
     """When the last one ended, or None."""
     found = state.read(ROTATION)
     return datetime.fromisoformat(found.ended) if found is not None and found.ended else None
+
+
+def awaits_backup(state: StateFolder) -> bool:
+    """Tell whether the last rotation or rescue has not saved its final backup."""
+    found = state.read(ROTATION)
+    return found is not None and found.awaits_backup
+
+
+def note_final_backup(state: LockedState) -> None:
+    if found := state.read(ROTATION):
+        state.write(ROTATION, replace(found, awaits_backup=False))
 
 
 def note_rotation(state: LockedState, rotation: Rotation) -> None:

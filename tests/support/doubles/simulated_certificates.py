@@ -94,7 +94,7 @@ def with_phase(
         case RotationPhase.RETIRING:
             new = ()
         case RotationPhase.DONE:
-            return replace(recorded, rotation=None, rotated=now)
+            return replace(recorded, rotation=None, rotated=now, awaits_backup=True)
         case _:
             assert_never(phase)
     began = recorded.rotation.began if recorded.rotation else "simulated"

@@ -192,6 +192,8 @@ class SimulatedCluster(SimulatedMembers):
             case SaveSnapshot():
                 self.require(self.has_quorum(), step)
                 self.recorded = replace(self.recorded, backed_up=self.clock.now())
+                if step.names_new_cas:
+                    self.recorded = replace(self.recorded, awaits_backup=False)
                 hosts = (self.host_of(entry) for entry in self.voters() if self.answers(entry))
                 self.saved = min(host.ran for host in hosts if host and host.ran)
             case CheckOldRelease() | DropV2Store():

@@ -33,7 +33,7 @@ from tests.support.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.planning.tls_clusters import dark, do, running
 
 Planner = Callable[[SimulatedTlsCluster], Plan]
-STEPS = 20  # of a complete rotation with three members
+STEPS = 21  # of a complete rotation with three members
 
 
 def rotation(simulated: SimulatedTlsCluster, until: RotationPhase = RotationPhase.DONE) -> Plan:
@@ -151,7 +151,7 @@ def test_leaving_out_any_step_of_a_ca_rotation_is_detected(dropped: int):
     whole = rotation(simulated)
     left_out = whole.steps[dropped].step
     mutant = [each.step for each in whole.steps if each.step is not left_out]
-    if isinstance(left_out, MoveLeader | SaveSnapshot) or left_out == whole.steps[-1].step:
+    if isinstance(left_out, MoveLeader | SaveSnapshot) or left_out == whole.steps[-2].step:
         pytest.skip("this step does not change which CAs are trusted")
     with pytest.raises((Harmed, AssertionError)):
         for step in mutant:

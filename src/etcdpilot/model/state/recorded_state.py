@@ -156,6 +156,7 @@ class RecordedState:
     given: GivenObservation = NOTHING_GIVEN  # certificates that the user provides
     rotation: Rotation | None = None  # an unfinished rotation of authorities
     rotated: datetime | None = None  # when the last one ended
+    awaits_backup: bool = False  # that one has not saved its final backup
     backed_up: datetime | None = None  # when the newest verified backup was taken
     beside: tuple[AuthorityKept, ...] = ()  # during a rotation: authorities that are also trusted
     operator: CertificateFacts | None = None

@@ -54,6 +54,7 @@ class Rotation:
     names: tuple[str, ...]
     began: str = ""
     ended: str = ""
+    awaits_backup: bool = False  # it is done, but not every store names the new CAs yet
 
     @property
     def reminder(self) -> Remedy:

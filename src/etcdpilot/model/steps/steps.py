@@ -426,10 +426,12 @@ class MoveData(OfMember, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class SaveSnapshot(KeepsMembership, HasReason):
-    """Saves a verified snapshot in the stores, before a step that cannot be undone."""
+    """Saves a verified snapshot in the stores, before a step that cannot be undone, or after the
+    CAs were replaced."""
 
     because: str
     is_urgent: bool = False  # the plan goes on even if no store takes it
+    names_new_cas: bool = False  # every store must take it, since any may be the one that is left
 
     traits = Trait.HARMLESS
     hosts = ()

@@ -28,11 +28,13 @@ from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.rotation import (
+    FINAL_BACKUP,
     LEAF,
     as_found_refusal,
     files_of_kind,
     just_rotated,
     none_of_ours,
+    owes_final_backup,
 )
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
@@ -58,8 +60,9 @@ def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     if recorded.is_between_clusters:
         return certificates_for_restore(inputs, new_authority=new_authority)
     ended = recorded.rotation is None and just_rotated(recorded, inputs.now)
-    if ended and inputs.observed.membership.quorum.holds:
-        return plan_of(inputs, updates_due(inputs), warnings=consumer_warnings(inputs))
+    backup = (FINAL_BACKUP,) if owes_final_backup(recorded, inputs.now) else ()
+    if (ended or backup) and inputs.observed.membership.quorum.holds:
+        return plan_of(inputs, (*updates_due(inputs), *backup), warnings=consumer_warnings(inputs))
     standing = (
         *data_refusals(inputs, formed=True, only_starting=inputs.observed.membership.quorum.holds),
         *no_rescue_now(inputs, new_authority=new_authority),
@@ -140,6 +143,9 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
         yield AdvanceCaRotation(names, RotationPhase.DONE)
     if observed.membership.quorum.holds:  # otherwise programs could not work again yet
         yield from updates_due(inputs)
+    # A store that fails must not hold up the consumers, which may need a further stage.
+    if (begins or under_way) and (observed.membership.quorum.holds or not wanted.consumers):
+        yield FINAL_BACKUP
 
 
 def rescued(inputs: PlanningInput) -> tuple[str, ...]:

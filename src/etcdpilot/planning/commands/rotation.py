@@ -3,7 +3,8 @@
 A rotation has three phases, and the cluster works in each of them: trust both authorities, sign
 with the new one, trust only the new one. etcd reads authorities when it starts, so the first and
 the last phase restart the members. It reads its own certificates for every handshake, so the second
-phase needs no restart.
+phase needs no restart. It ends with a backup, whose manifest tells a later restore that the CAs
+of an older copy of the state were replaced.
 """
 
 from __future__ import annotations
@@ -62,6 +63,7 @@ ASKED = "it was requested"
 LEAF = (LeafCertificate, LeafKey)
 ONE_ROTATION = timedelta(days=1)
 FRESH = timedelta(hours=1)
+FINAL_BACKUP = SaveSnapshot(because="a restore must not bring the old CAs back", names_new_cas=True)
 # Between two phases, clients can be updated: they must trust both authorities before the new one
 # signs, and have certificates of the new one before the old one is removed.
 Clients = tuple[IssuedClient, ...]
@@ -282,19 +284,26 @@ def rotation_plan(
     `allow_client_lockout`.
 
     If a rotation has just ended, there are no steps unless another one is requested explicitly,
-    because the user may repeat a command that was interrupted at its end.
+    because the user may repeat a command that was interrupted at its end. Only its final
+    backup is made up for.
     """
     wanted, recorded, now = inputs.wanted, inputs.recorded, inputs.now
     rest = apply_plan(inputs)
     if rest.refusals:
         return rest
-    if recorded.rotation is None and just_rotated(recorded, now) and not again:
+    steps = tuple(each.step for each in rest.steps)
+    owes_backup = owes_final_backup(recorded, now)
+    if recorded.rotation is None and (just_rotated(recorded, now) or owes_backup) and not again:
         assert recorded.rotated is not None
         done = (
             f"The CAs were replaced at {time_text(recorded.rotated)}. To replace them again, run: "
         )
-        return plan_of(inputs, warnings=[done + Command("pki rotate-ca --again")])
-    steps = tuple(each.step for each in rest.steps)
+        warnings = [done + Command("pki rotate-ca --again")]
+        if not (owes_backup and until is RotationPhase.DONE):
+            return plan_of(inputs, warnings=warnings)
+        if refusal := other_change_refusal(steps, wanted, recorded):
+            return plan_of(inputs, refusals=[refusal])
+        return plan_of(inputs, (FINAL_BACKUP,), warnings=warnings)
     if refusal := other_change_refusal(steps, wanted, recorded) or no_rotation_now(inputs):
         return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     known = {(each.name, each.directory): each for each in (*recorded.clients, *clients)}
@@ -321,6 +330,15 @@ def signs_new(recorded: RecordedState) -> bool:
 
 def just_rotated(recorded: RecordedState, now: datetime) -> bool:
     return recorded.rotated is not None and now - recorded.rotated < ONE_ROTATION
+
+
+def owes_final_backup(recorded: RecordedState, now: datetime) -> bool:
+    """Tell whether the last replacement of the CAs still needs its backup. After a day, any later
+    backup counts, so that the command begins a new rotation again."""
+    if recorded.rotation is not None or recorded.rotated is None or not recorded.awaits_backup:
+        return False
+    has_later = recorded.backed_up is not None and recorded.backed_up > recorded.rotated
+    return just_rotated(recorded, now) or not has_later
 
 
 def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
@@ -376,6 +394,7 @@ def later_phases(
         yield from updates_of_phase(inputs, leaves=False, because=because)
     if begins(RotationPhase.DONE):
         yield AdvanceCaRotation(names, RotationPhase.DONE)
+        yield FINAL_BACKUP
 
 
 def drops_old_authority(plan: Plan) -> bool:
