@@ -14,6 +14,7 @@ from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.world.machine import Machine
 from lab.support.extent import kill_points, only_long
+from tests.simulation.story_steps import must, wait
 
 KINDS = ("StatefulSet", "Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service", "Lease")
 
@@ -102,6 +103,69 @@ def test_the_same_command_finishes_after_a_kill_at_any_moment(begin, place):
             break
         restore(user, ca)
     assert code == 0 and moment > 15, user.transcript[-1]
+
+
+def export_without_recovery_key(user, **backup):
+    with user.site.editing() as document:
+        del document["backup"]["recovery-key"]
+        document["backup"] |= backup
+    for command in ("apply", "backup save", f"state export {user.site.home}/old.state"):
+        must(user, command)
+
+
+def require_refusal_of_former_cas(user):
+    lose_site(user)
+    must(user, f"state import {user.site.home}/old.state")
+    assert "BAK-018" in must(user, "restore latest", 3)
+
+
+@pytest.mark.parametrize("in_pods", [False, pytest.param(True, marks=only_long)])
+def test_a_restore_with_an_export_from_before_a_rotation_is_refused(begin, in_pods):
+    user = begin(members=1, in_pods=in_pods)
+    export_without_recovery_key(user)
+    must(user, "pki rotate-ca")
+    require_refusal_of_former_cas(user)
+
+
+def test_a_restore_with_an_export_from_before_a_rescue_is_refused(begin):
+    user = begin(members=1)
+    export_without_recovery_key(user)
+    must(user, "down")
+    assert user.type("pki rescue --new-ca", killed_at="archive the old").code == KILLED
+    must(user, "pki rescue --new-ca")
+    require_refusal_of_former_cas(user)
+
+
+def test_a_rotation_is_finished_only_when_both_stores_name_the_new_cas(begin):
+    user = begin(members=1)
+    first, second = user.site.home / "backups", user.site.home / "copies"
+    export_without_recovery_key(user, copy=f"file://{second}")
+    for store in (first, second):
+        store.rename(store.with_name("unmounted"))
+        assert "not every backup store" in must(user, "pki rotate-ca", 5)
+        store.with_name("unmounted").rename(store)
+    ca = StateFolder(user.site.state).read(CLIENT_CA)
+    wait(user, 2)
+    assert "save a snapshot" in must(user, "pki rotate-ca")
+    assert StateFolder(user.site.state).read(CLIENT_CA) == ca
+    with user.site.editing() as document:
+        document["backup"]["store"] = document["backup"].pop("copy")
+    require_refusal_of_former_cas(user)
+
+
+@pytest.mark.parametrize("name", ["backups", "copies"])
+def test_latest_is_not_taken_from_one_store_while_the_other_has_only_foreign_files(begin, name):
+    user = begin(members=1)
+    store = user.site.home / name
+    export_without_recovery_key(user, copy=f"file://{user.site.home}/copies")
+    lose_site(user)
+    store.rename(store.with_name("unmounted"))
+    store.mkdir()
+    (store / "README").write_text("The disk for backups is mounted here.")
+    must(user, f"state import {user.site.home}/old.state")
+    assert f"{store} may have newer data" in must(user, "restore latest", 3)
+    (by_name,) = advised(user.results[-1])
+    must(user, by_name)
 
 
 @only_long

@@ -1,13 +1,12 @@
 """Keeps a restore from taking older data or other CAs than the store has, also with --yes."""
 
-import os
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from math import inf
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import BACKUP_NAME, GIVEN_UP, StoredBackups
-from etcdpilot.backups.directory import DirectoryStore, looks_unmounted
+from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
@@ -27,7 +26,7 @@ from etcdpilot.model.moments import LATEST
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import FORMER, LAST_BACKUP, MACHINES
+from etcdpilot.state.records import FORMER, KNOWN_STORES, LAST_BACKUP, MACHINES
 from etcdpilot.state.restores import has_switched, last_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -160,15 +159,18 @@ def unreadable_newer(
 def unreadable_store(chains: Chains, stored: StoredBackups, revision: int) -> str:
     """Return a sentence about a store that cannot be read and may go beyond `revision`, or "".
 
-    The notes of the recorder and of the last backup tell how far each store goes. Without any such
-    note, every unreadable or unmounted store counts.
+    The notes of the recorder and of the last backup tell how far each store goes. On a machine
+    that has written to no store, every unreadable or empty store counts: its notes are only of what
+    it could read.
     """
     state = chains.store.keyring.state
     noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
-    if state and (backup := state.read(LAST_BACKUP)):
+    if state and state.read(KNOWN_STORES) and (backup := state.read(LAST_BACKUP)):
         noted.append((backup.where, backup.revision))
     unmounted = {
-        store.url: "Is it mounted?" for store in stored.by_store if may_be_unmounted(store, state)
+        store.url: "Is it mounted?" if isinstance(store, DirectoryStore) else "It has no backups."
+        for store, alone in stored.by_store.items()
+        if not alone.files and not is_in_state(store, state)
     }
     for url, why in (unmounted | StorePair.of(chains.store).failures).items():
         if not any(where for where, _ in noted):  # as after the loss of a site
@@ -179,16 +181,9 @@ def unreadable_store(chains: Chains, stored: StoredBackups, revision: int) -> st
     return ""
 
 
-def may_be_unmounted(store: SnapshotStore, state: StateFolder | None) -> bool:
-    """Tell whether the store is a directory that is empty or missing, as a missing mount is.
-
-    A new machine does not even have the mount point. The backup folder in the state directory is no
-    mount, so it does not count if it is missing.
-    """
-    if not isinstance(store, DirectoryStore):
-        return False
-    is_in_state = state is not None and store.root == state.backups.absolute()
-    return looks_unmounted(store) or not (is_in_state or os.path.lexists(store.root))
+def is_in_state(store: SnapshotStore, state: StateFolder | None) -> bool:
+    """Tell whether the store is the folder in the state directory, which is lost with that."""
+    return state is not None and store.url == state.backups.absolute().as_uri()
 
 
 def may_end_later(chains: Chains, chain: Chain, newest: NewestData) -> bool:
