@@ -176,13 +176,9 @@ def test_a_newer_state_directory_reaches_a_store_that_was_filled_from_an_older_o
     put_in_place(user, older.text, older.state)
     shared(user)
     put_in_place(user, site.file.read_text(), newer.state)
-    assert "--state DIR/before-sharing-1" in must(user, "apply", code=3)
-
-    earlier, export = site.file.with_name("earlier.yaml"), f"{site.home}/newer.state"
-    earlier.write_text(newer.text)
-    aside = ("-f", str(earlier), "--state", f"{site.state}/before-sharing-1")
-    assert user.type_literally(("state", "export", export, *aside)).code == 0
-    must(user, f"state import {export}")
+    assert "state import DIR/before-sharing-1" in must(user, "apply", code=3)
+    must(user, f"state import {site.state}/before-sharing-1")
+    assert not list(site.state.glob("before-*/authorities/*.key"))
     sharing.another_machine(site)
     must(user, "plan --exit-code")
 

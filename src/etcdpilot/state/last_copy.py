@@ -13,6 +13,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import exported_records
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import PASSWORDS
+from etcdpilot.state.set_aside import encrypt_set_aside
 from etcdpilot.state.shared_document import SharedDocument
 from etcdpilot.state.store import RecordCopies, RecordDirectory, alone_in, unused_folder
 
@@ -63,6 +64,8 @@ class LocalCopy:
             if self.folder.read(LAST_COPY_FILE) != content:
                 self.folder.write(LAST_COPY_FILE, content)
                 self.folder.write(FIRST_COPY_FILE, None)
+            with suppress(OSError):  # a full disk must not stop `status`; the next look repeats it
+                encrypt_set_aside(self.folder.root, document.recipients)
 
     def edited_passwords(self, contents: Mapping[str, bytes]) -> dict[str, bytes]:
         """As in a state directory, people change a password by editing its file."""
@@ -91,8 +94,7 @@ class LocalCopy:
             make_directory((aside / name).parent)
             rename_durably(root / name, aside / name)
         self._tell(
-            f"The earlier files of the state directory are in {aside}, not encrypted. Delete them when you do not "
-            "need them."
+            f"The earlier files of the state directory are in {aside}, encrypted like the state."
         )
 
 

@@ -35,9 +35,18 @@ def test_a_clone_and_a_key_are_enough_and_no_secret_is_readable(tmp_path: Path) 
     stored = b"".join(contents_below(tmp_path / "store").values())
     assert not any(secret.strip() in stored for secret in RECORDS.values())
     assert CA_KEY not in contents_below(second.root).values()
-    assert (first.root / "before-sharing-1/authorities/ca.key").read_bytes() == CA_KEY
-    assert not (first.root / "authorities/ca.key").exists()
+    assert CA_KEY not in contents_below(first.root).values()
     assert first.run(*SHARE).out.startswith("Nothing to do")
+
+
+def test_keys_that_an_earlier_release_has_set_aside_are_encrypted(tmp_path: Path) -> None:
+    first, _ = team_in(tmp_path)
+    for folder in ("before-sharing-2", "before-import-1"):
+        (first.root / folder / "authorities").mkdir(parents=True)
+        (first.root / folder / "authorities/ca.key").write_bytes(CA_KEY)
+    first.run("journal")
+    assert CA_KEY not in contents_below(first.root).values()
+    assert len(list(first.root.glob("before-*/authorities/ca.key.zst.age"))) == 3
 
 
 def test_it_shows_what_it_will_do_and_changes_nothing_without_consent(tmp_path: Path) -> None:
@@ -144,7 +153,9 @@ def test_a_state_in_the_store_is_never_replaced_by_a_state_directory(tmp_path: P
     assert "has a state already" in second.run(*SHARE, code=3).err
     first.write("passwords/web", b"newer\n")
     assert second.pull(first).read("passwords/web") == b"newer\n"
-    assert (second.root / "before-sharing-1/passwords/web").read_bytes() == RECORDS["passwords/web"]
+    second.run("state", "import", str(second.root / "before-sharing-1"))
+    assert second.read("passwords/web") == RECORDS["passwords/web"]
+    assert b"newer\n" not in contents_below(second.root).values()
 
 
 def test_a_new_store_is_filled_only_from_a_copy(tmp_path: Path) -> None:

@@ -84,7 +84,8 @@ def way_to_newer_version(newest: Generation) -> Remedy:
     unshared = (
         f"If {newest.made.host} made that change with a state directory of its own, run {mention('state export FILE')} "
         f"there, with a cluster file without the section `state`. Then run {mention('state import FILE')} here. If that "
-        "machine has used the store since, export with --state DIR/before-sharing-1, where DIR is its state directory."
+        f"machine has used the store since, run {mention('state import DIR/before-sharing-1')} there, where DIR is its "
+        "state directory."
     )
     return Remedy(
         f"If the store was rolled back, run this on {newest.made.host}, which has the newer state:",

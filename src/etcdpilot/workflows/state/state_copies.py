@@ -51,8 +51,14 @@ def write_for_user(path: Path, secret: bytes) -> None:
 
 def import_from(chosen: SelectedCluster, source: str, passphrase: Callable[[], str]) -> Path | None:
     """Returns where the earlier files are now, if there were any."""
-    sealed = read_bytes(Path(source), STATE_EXPORT)
-    files = opened_export(sealed, passphrase(), source)
+    if Path(source).is_dir():
+        from etcdpilot.state.set_aside import read_set_aside
+        from etcdpilot.workflows.context.shared_places import own_keys
+
+        files = read_set_aside(Path(source), own_keys())
+    else:
+        sealed = read_bytes(Path(source), STATE_EXPORT)
+        files = opened_export(sealed, passphrase(), source)
     end_if_dry(f"Would import {source} into {chosen.places.whole}.")
     with locked(StateFolder(chosen.state), "state import", datetime.now(UTC)) as state:
         if state.read(file_record(IDENTITY.name)) is None:
