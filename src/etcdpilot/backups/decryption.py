@@ -1,9 +1,10 @@
-"""Decrypts a backup, or any other file of age, into a private directory."""
+"""Decrypts a backup, or any other file of age, into a temporary file."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import tempfile
 import threading
 from asyncio import CancelledError
 from collections.abc import Iterator, Sequence
@@ -29,6 +30,7 @@ def decrypt_file(
     ended: threading.Event,
 ) -> None:
     """Blocks until `ended` is set. Raises NotOpened and OSError. A backup is also decompressed.
+    `out` is an empty file in $TMPDIR.
 
     Anybody can encrypt something else for the same public key. So a backup is first compared with
     its manifest, which also tells a changed file from a wrong key.
@@ -50,8 +52,8 @@ def decrypt_file(
             raise NeedsPassphrase("it has a passphrase: decrypt it with `age -d` first")
         if not identities:
             raise WrongKey("no key was given")
-        require_room(out.parent, manifest.size if manifest else size)
-        with open(out, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as plain:
+        require_room(Path(tempfile.gettempdir()), manifest.size if manifest else size)
+        with out.open("r+b") as plain:
             (unseal if encryption else decrypt)(pieces(), plain.write, identities)
 
 

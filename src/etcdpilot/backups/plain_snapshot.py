@@ -17,7 +17,7 @@ from pathlib import Path
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.files.file_locks import try_lock
-from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.files.scratch import scratch_folder, unnamed_file
 from etcdpilot.libs.archives.formats import (
     HEAD,
     FileFormat,
@@ -99,8 +99,8 @@ async def unpacked(given: BackupInput, *, may_be_noise: bool = False) -> AsyncIt
     if head is None or format_of(head) is FileFormat.DATABASE:
         yield given
     elif is_encrypted(given, head):
-        with private_folder(given.name) as folder:
-            plain = await decrypted(given, folder / "decrypted")
+        with private_file(given.name) as file:
+            plain = await decrypted(given, file)
             if is_age(head_of(plain.path) or b""):
                 raise unusable(given.name, "is encrypted twice: decrypt it first", has_remedy=True)
             async with unpacked(replace(plain, manifest=None), may_be_noise=may_be_noise) as found:
@@ -301,6 +301,15 @@ def private_folder(name: str) -> Iterator[Path]:
         with reading(name):
             folder = stack.enter_context(scratch_folder())
         yield folder
+
+
+@contextmanager
+def private_file(name: str) -> Iterator[Path]:
+    """For what was encrypted: no kill leaves it behind."""
+    with ExitStack() as stack:
+        with reading(name):
+            file = stack.enter_context(unnamed_file())
+        yield file
 
 
 @contextmanager

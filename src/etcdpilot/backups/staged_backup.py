@@ -15,7 +15,7 @@ from pathlib import Path
 
 from etcdpilot.backups.keyring import Sealing
 from etcdpilot.backups.signatures import signed
-from etcdpilot.files.scratch import PREFIX, scratch_folder
+from etcdpilot.files.scratch import is_in_tmpdir, scratch_folder, unnamed_file
 from etcdpilot.files.write_behind import FlushedFile
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, Encryption, Manifest
@@ -93,7 +93,7 @@ class Drafts:
 def drafts_in(folder: Path | None, sealing: Sealing) -> Iterator[Drafts]:
     with ExitStack() as stack:
         stored = stack.enter_context(draft_in(folder))
-        plain = stack.enter_context(draft_in(None)) if sealing.recipients else stored
+        plain = stack.enter_context(unnamed_draft()) if sealing.recipients else stored
         yield Drafts(plain, stored, sealing)
 
 
@@ -111,11 +111,22 @@ def draft_in(folder: Path | None) -> Iterator[Draft]:
         yield Draft(Path(name), descriptor)
 
 
+@contextmanager
+def unnamed_draft() -> Iterator[Draft]:
+    with ExitStack() as stack:
+        try:
+            path = stack.enter_context(unnamed_file())
+            descriptor = stack.enter_context(path.open("r+b", buffering=0)).fileno()
+        except OSError as error:
+            raise not_written(Path(tempfile.gettempdir()) / "draft", error) from None
+        yield Draft(path, descriptor)
+
+
 def not_written(draft: Path, error: OSError) -> HostFailed:
     full = error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
     what_helps = "Free some space there" if full else "Check this directory"
     folder, temporary = draft.parent, Path(tempfile.gettempdir())
-    if temporary == folder or folder.parent.name.startswith(PREFIX):
+    if temporary == folder or is_in_tmpdir(draft):
         folder, what_helps = temporary, f"{what_helps} or set TMPDIR to another one"
     elif full:
         what_helps += f", such as with {mention('backup prune')}"

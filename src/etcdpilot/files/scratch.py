@@ -1,7 +1,8 @@
-"""Private temporary directories for large files with secrets."""
+"""Private temporary files and directories for large files with secrets."""
 
 import os
 import shutil
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -11,6 +12,7 @@ from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
 
 PREFIX = "etcdpilot-scratch-"
 IN_USE = "in-use"  # exists only once the directory is locked
+PROCESSES = Path("/proc")
 DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
@@ -30,8 +32,26 @@ def scratch_folder(parent: Path | None = None) -> Iterator[Path]:
         os.close(lock)
 
 
+@contextmanager
+def unnamed_file() -> Iterator[Path]:
+    """An empty file on the disk of $TMPDIR that ends with this process, even if that is killed.
+
+    The path opens it, also in a child process, but has no directory. Only Linux has such paths.
+    """
+    if sys.platform == "linux":
+        delete_abandoned()
+        with tempfile.TemporaryFile() as file:
+            yield PROCESSES / (PROCESSES / "self").readlink() / "fd" / str(file.fileno())
+    else:
+        with scratch_folder() as folder:
+            (folder / "file").touch(0o600)
+            yield folder / "file"
+
+
 def is_in_tmpdir(path: Path) -> bool:
-    """Tell whether the path is in a scratch folder that another $TMPDIR would move."""
+    """Tell whether the path is an unnamed file, or in a scratch folder that $TMPDIR would move."""
+    if path.is_relative_to(PROCESSES):
+        return True
     folders = (each for each in path.parents if each.name.startswith(PREFIX))
     return any(each.parent == Path(tempfile.gettempdir()) for each in folders)
 

@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -289,6 +290,34 @@ def test_backups_are_saved_pruned_and_restored_with_two_clouds(
         assert "Only the other store is used" in site.run("restore", "latest", "--yes").err
         site.run("backup", "verify", code=1)
         assert site.run("kv", "get", "/app/last").out.split()[-1] == schemes[0]
+
+
+KILLED_WHILE_READING = """
+import os, runpy, sys
+
+def kill_at_plain_copy(event, arguments):
+    if event == "open" and isinstance(arguments[0], str | os.PathLike):
+        path = os.path.realpath(arguments[0])
+        if path.startswith(os.environ["TMPDIR"]) and os.path.isfile(arguments[0]):
+            if os.path.getsize(arguments[0]):
+                os.kill(os.getpid(), 9)
+
+sys.addaudithook(kill_at_plain_copy)
+runpy.run_module("etcdpilot", run_name="__main__")
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs paths for files without a name")
+def test_a_kill_leaves_no_plain_copy(site: Site) -> None:
+    temporary = site.place / "tmp"
+    temporary.mkdir()
+    site.folder.run("backup", "save")
+    environment = site.folder.environment | {"TMPDIR": str(temporary)}
+    for verb in ("save", "verify"):
+        command = [sys.executable, "-c", KILLED_WHILE_READING, "backup", verb]
+        ended = subprocess.run(command, cwd=site.folder.path, env=environment, check=False)
+        assert ended.returncode == -9
+        assert not files_in(temporary)
 
 
 def test_a_save_leaves_no_plain_copy_and_a_full_disk_leaves_no_backup(site: Site) -> None:

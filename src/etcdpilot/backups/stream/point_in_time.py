@@ -2,6 +2,7 @@
 hash of keys that etcd gave while it was recorded."""
 
 import asyncio
+import tempfile
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, asynccontextmanager
@@ -10,11 +11,12 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.backups.interface import StorePair
-from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, reading
+from etcdpilot.backups.plain_snapshot import BackupInput, private_file, reading
 from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.moments import Located
 from etcdpilot.backups.stream.segments import COUNT, ChainBase, Segment, records_in, split_body
 from etcdpilot.backups.verification import judge, snapshot_named
+from etcdpilot.files.scratch import unnamed_file
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.continuation import ASSUMED_TTL, NOT_KNOWN, write_extended
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
@@ -100,10 +102,9 @@ async def rebuilt(
     which an interrupted restore recognises it."""
     name = f"{chains.cluster} at revision {located.revision}"
     base, ended = located.stretch.base, threading.Event()
-    with private_folder(name) as folder:
-        target = folder / "snapshot.db"
+    with private_file(name) as target:
         async with verified_base(chains, located) as snapshot:
-            with reading(name), (folder / "records").open("w+b") as file:
+            with reading(name), tempfile.TemporaryFile() as file:
                 gathered = Gathered(base, located.revision, file, base.revision)
                 await gather(chains, located, gathered)
                 writing = asyncio.create_task(
@@ -114,7 +115,6 @@ async def rebuilt(
                 finally:
                     ended.set()
                     await asyncio.gather(writing, return_exceptions=True)
-        (folder / "records").unlink()
         if located.users not in (None, base.users):
             changed = "Users or roles had just changed. They are those of the snapshot, from before the change."
             notes = (*notes, changed)
@@ -174,7 +174,8 @@ def write(
     """Returns the notes."""
     revision, expected = gathered.revision, gathered.after or gathered.before
     try:
-        assumed = write_extended(base, target, gathered.records(revision, ended), gathered.ttls)
+        records = gathered.records(revision, ended)
+        assumed = write_extended(base, target, records, gathered.ttls)
     except ValueError as wrong:
         raise BrokenChain(f"The records of the segments are out of order: {wrong}.") from None
     notes: tuple[str, ...]
@@ -186,10 +187,10 @@ def write(
     elif expected.revision <= revision:
         notes = compare(target, expected, gathered)
     else:
-        later = target.with_name("later.db")
-        write_extended(base, later, gathered.records(expected.revision, ended), {})
-        notes = compare(later, expected, gathered)
-        later.unlink()
+        with unnamed_file() as later:
+            records = gathered.records(expected.revision, ended)
+            write_extended(base, later, records, {})
+            notes = compare(later, expected, gathered)
     if assumed:
         lease = f"The TTL of {plural(assumed, 'lease')} is not known, and is set to {ASSUMED_TTL[NOT_KNOWN]} s."
         notes = (*notes, lease)

@@ -12,7 +12,7 @@ from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED
-from etcdpilot.libs.snapshot.writer import Item, write_snapshot
+from etcdpilot.libs.snapshot.writer import Item, fill_snapshot, write_snapshot
 
 LEASES = b"lease"
 # In place of a TTL: the lease had ended when it was asked for, or etcd did not answer.
@@ -26,6 +26,7 @@ def write_extended(
 ) -> int:
     """`ttls`: of the leases in `records`. Returns how many of them are assumed.
 
+    `target` is a new path, or an empty temporary file.
     Corrupt if `base` is damaged; ValueError if the records do not follow its own in order.
     """
     with BoltFile.open(base) as database:
@@ -38,7 +39,8 @@ def write_extended(
                 leases[name] = record.SerializeToString()
                 assumed += ttl == NOT_KNOWN
         buckets[LEASES] = sorted(leases.items())
-        write_snapshot(target, buckets)
+        is_prepared = target.exists() and not target.stat().st_size
+        (fill_snapshot if is_prepared else write_snapshot)(target, buckets)
     return assumed
 
 

@@ -37,6 +37,14 @@ def unfinished_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.etcdpilot-partial")
 
 
+def fill_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
+    """Write into an empty temporary file, which need not survive a crash."""
+    with path.open("r+b", buffering=1 << 20) as file:
+        PageWriter(file, uncounted).write_database(buckets)
+        file.seek(0)
+        file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+
+
 def write_snapshot(
     path: Path,
     buckets: Mapping[bytes, Iterable[Item]],
