@@ -15,7 +15,8 @@ DROP_IN = "/etc/systemd/system/etcd.service.d/vault.conf"
 FETCHES_KEYS = (
     "[Service]\nEnvironment=VAULT_TOKEN=hush\nLimitNOFILE=4242\n"
     "ExecStartPre=/bin/sh -c 'echo using VAULT_TOKEN=$VAULT_TOKEN; "
-    "echo vault.internal is sealed; echo See vault --help.; exit 3'\n"
+    "echo vault.internal is sealed; echo See vault --help.; "
+    "set -x; true user add root:hush; echo hush | true http://a:hush@b; exit 3'\n"
 )
 JOINS = "[Service]\nExecStart=/bin/sh -c 'echo the token of the server is wrong; exit 1'\n"
 
@@ -42,7 +43,7 @@ def test_an_unknown_fault_shows_its_lines_what_has_changed_and_what_differs(thre
     document = doctor(site, "-o", "json")
     (block,) = json.loads(document)["evidence"]
     assert block["command"][0].endswith("/etcd") and block["log"]["longer"]
-    assert "hush" not in json.dumps(block) + evidence
+    assert "hush" not in json.dumps(block) + evidence + doctor(site, "--details")
 
 
 @only_long

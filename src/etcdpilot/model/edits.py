@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import INDENT, Act, Command, Remedy
+from etcdpilot.model.shell_traces import without_inputs
 
 # Any variable of another program may be a secret, if it shares a line with an option of etcd.
 VARIABLE = re.compile(
@@ -170,7 +171,7 @@ def shown_line(line: str) -> str:
         is_secret = SECRET_NAME.search(name) or (is_beside_etcd and not is_peer)
         return f"{name}…" if is_secret else assignment[0]
 
-    return SECRET.sub(r"\1…", VARIABLE.sub(hidden, line))
+    return SECRET.sub(r"\1…", VARIABLE.sub(hidden, without_inputs(line)))
 
 
 @dataclass(frozen=True, slots=True)

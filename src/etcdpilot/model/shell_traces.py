@@ -18,9 +18,24 @@ COMMANDS = tuple(
         r"(--(?:new-user-)?password[= ]).+",
         r"((?:^|[:>#\])] )(?:echo|printf) ).+",
         r"(?i)((?:^|\s)(?:\w*_)?(?:pw|pwd|pass)=).+",
+    )
+)
+# What a command line feeds to a program, and the password of a URL.
+INPUTS = tuple(
+    re.compile(pattern)
+    for pattern in (
+        r"(\b(?:echo|printf) )[^|;]{1,500}?(?= *\|(?!\|))",
+        r"""(<<< *)(?:"[^"]*"|'[^']*'|\S+)""",
         r"(://[^/\s:@]*:)\S+(?=@)",
     )
 )
+
+
+def without_inputs(line: str) -> str:
+    """Hide what a command line pipes into a program, and the passwords in its URLs."""
+    for each in INPUTS:
+        line = each.sub(rf"\1{HIDDEN}", line)
+    return line
 
 
 def without_arguments(text: str) -> str:
@@ -33,7 +48,7 @@ def line_without_arguments(line: str) -> str:
     if trace is None:
         for command in COMMANDS:
             line = command.sub(rf"\1{HIDDEN}", line)
-        return line
+        return without_inputs(line)
     levels, (program, *arguments) = trace[1], trace[2].split()
     if assignment := ASSIGNMENT.match(program):
         return f"{levels} {assignment[0]}{HIDDEN}"
