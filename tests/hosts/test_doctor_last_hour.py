@@ -1,6 +1,7 @@
 """`doctor --host` finds causes in the journals, and prefers what the files show."""
 
 import json
+import time
 
 import pytest
 
@@ -111,3 +112,35 @@ def test_the_data_of_an_etcd_without_a_service_is_named(three_hosts, tmp_path):
     host.run("install -D /dev/null /root/default.etcd/member/wal/0.wal")
     done = Site(three_hosts, tmp_path).run("doctor", "--host", host.address, code=2)
     assert "/root/default.etcd" in done.stderr
+
+
+@only_long
+def test_a_lookup_that_fails_at_one_member_is_an_error_until_it_is_corrected(site):
+    names = "".join(f"{host.address} n{at}.corp.test\n" for at, host in enumerate(site.hosts))
+    to_names = "; ".join(
+        f"s,{host.address}:2380,n{at}.corp.test:2380,g" for at, host in enumerate(site.hosts)
+    )
+    add_names = f"printf %s '{names}' >> /etc/hosts"
+    site.restart_after(
+        f"{WIPE}; {add_names}; sed -i '/LISTEN_PEER/! {{{to_names}}}' {SETTINGS}",
+    )
+    until(lambda: all(site.etcdctl("get a", at=each) for each in site.hosts), 60)
+    *others, cut_off = site.hosts
+    cut_off.run("grep -v corp.test /etc/hosts > /root/hosts; cat /root/hosts > /etc/hosts")
+
+    def errors():
+        done = site.run("doctor", *selecting(site.hosts), "-o", "json", code=None)
+        found = json.loads(done.stdout)["findings"]
+        return [each for each in found if each["severity"] in ("error", "critical")]
+
+    time.sleep(6)  # Go remembers /etc/hosts for five seconds
+    for host in others:
+        host.run("systemctl restart etcd")
+    until(lambda: any("does not resolve" in each["what"] for each in errors()), 120)
+    (error,) = errors()
+    print(site.run("doctor", *selecting(site.hosts), code=1).stdout)
+    assert (error["rule"], error["where"]) == ("CLU-085", site.named(3))
+    lookup = error["commands"][0]["line"]
+    assert cut_off.run(lookup, check=False).returncode
+    cut_off.run(f"{add_names}; {lookup}")
+    until(lambda: not errors(), 60)

@@ -1,4 +1,4 @@
-"""A ✓ or a yes rests on what was checked: the certificate of a consumer, and a stored backup."""
+"""A ✓ or a yes rests on what was checked: leases, the certificates of consumers, a backup."""
 
 import json
 import os
@@ -8,7 +8,10 @@ import pytest
 
 from lab.generators.simulate import company
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.generators.simulate.world.api import EtcdApi
+from lab.generators.simulate.world.calls import refusal
 from lab.generators.simulate.world.machine import File
+from tests.simulation.story_steps import wait
 
 PATRONI_CERTIFICATE = "/etc/patroni/etcd/patroni.crt"
 API_CERTIFICATE = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
@@ -87,3 +90,27 @@ def test_a_backup_with_one_changed_byte_cannot_be_restored(begin):
     assert "damaged" in user.type("status").text
     flip_a_byte(file)
     assert answer(doctor(user), "restore") == "yes"
+
+
+def test_a_follower_that_cannot_renew_leases_is_an_error_for_all(begin, monkeypatch):
+    user, answer_of = begin(), EtcdApi.answer
+    wait(user, 0.01)
+    members = json.loads(user.site.run(("status", "-o", "json")).text)["members"]
+    follower = next(each for each in members if not each["is_leader"])
+
+    def without_leader_calls(api, method, request):
+        is_forwarded = method.name in ("Lease/LeaseKeepAlive", "Lease/LeaseTimeToLive")
+        if is_forwarded and api.process.id == int(follower["id"], 16):
+            raise refusal("UNAVAILABLE", "request timed out")
+        return answer_of(api, method, request)
+
+    monkeypatch.setattr(EtcdApi, "answer", without_leader_calls)
+    for options in ((), ("--deep",)):
+        report = doctor(user, *options)
+        first = report["findings"][0]
+        assert (first["severity"], first["where"]) == ("error", follower["name"])
+        assert answer(report, "service") == "no"
+    for command in ("status", "repair", "upkeep run --only doctor"):
+        ended = user.type(command)
+        assert ended.code and "cannot renew leases" in ended.text, ended.text
+    assert user.type("backup save").code == 0

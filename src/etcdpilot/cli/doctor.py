@@ -44,7 +44,8 @@ from etcdpilot.model.errors import SpecError
     "--deep",
     help="Also test reading and writing, compare the data of all members, and read all keys: "
     "what fills the database, leaked leases, and Kubernetes objects that "
-    "cannot be decoded. Writes and deletes one key. Can take minutes.",
+    "cannot be decoded. Writes and deletes one key, renews a lease at each member, and hashes the "
+    "newest backup. Can take minutes.",
 )
 @shared(ENDPOINTS)
 @without_waiting_for_stores

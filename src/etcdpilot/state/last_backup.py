@@ -9,12 +9,9 @@ from dataclasses import replace
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupMark, LastBackup
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.record_types import Note
 from etcdpilot.state.records import BACKUP_MARKS, DAMAGED_COPIES, FORMER, LAST_BACKUP
 
 MOST_DAMAGED = 500  # a store that stays away adds one with each backup
-# The SHA-256 and the stamp of the large backup that was last found intact.
-HASHED_BACKUP = Note("hashed-backup.json", str, "", if_damaged=None)
 
 
 def note_backup(state: StateFolder, proved: LastBackup) -> None:

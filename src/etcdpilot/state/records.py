@@ -269,6 +269,8 @@ DETACHED = Note[tuple[str, ...]]("detached-members.json", tuple[str, ...], (), i
 SAVED_CLUSTER = Note("saved-cluster.json", str, "", if_damaged=None)
 # What is wrong with copies of backups and chains, by their URL.
 DAMAGED_COPIES = Note[Mapping[str, str]]("damaged-copies.json", dict[str, str], {}, if_damaged=None)
+# The SHA-256 and the stamp of the large backup that was last found intact.
+HASHED_BACKUP = Note("hashed-backup.json", str, "", if_damaged=None)
 # The URLs of lost backups without a manifest. They may be another cluster's, so they get no mark.
 ACCEPTED_LOSSES = Note[tuple[str, ...]](
     "accepted-losses.json", tuple[str, ...], (), if_damaged=None

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 
 import pytest
+import trustme
 
 from lab.support.extent import only_long
 from lab.support.local.changing import Cluster, reserve_port_pairs
@@ -130,6 +131,25 @@ def node(tmp_path):
         yield made
     finally:
         made.cluster.destroy()
+
+
+def test_an_api_server_with_a_certificate_of_another_ca_is_named_with_its_cure(node):
+    file = f"{PKI}/apiserver-etcd-client.crt"
+    stranger = trustme.CA().issue_cert("kube-apiserver-etcd-client")
+    stranger.cert_chain_pems[0].write_to_path(node.pki / "apiserver-etcd-client.crt")
+    report = node.run("doctor", "-o", "json").document
+    first = report["findings"][0]
+    assert first["what"].startswith(file) and first["severity"] == "error"
+    assert report["health"]["questions"]["clients"]["answer"] == "no"
+    for command in ("status", "pki status", "repair"):
+        ended = node.run(*command.split())
+        said = " ".join((ended.out + ended.err).split())
+        assert ended.code and file in said and "kubeadm certs renew apiserver-etcd-client" in said
+    checked = node.run("pki", "check", f"{PKI}/etcd/ca.crt", file)
+    assert checked.code == 1 and "TLS-010" in checked.out
+    assert "Not checked: whether the right CA" in node.run("pki", "check", file).out
+    assert node.follow(first) == {"apiserver-etcd-client"}
+    assert node.run("pki", "status").code == 0
 
 
 @only_long

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from etcdpilot.console.results.space import percent
 from etcdpilot.diagnosing.database.forecast import Forecast, forecast_from
 from etcdpilot.diagnosing.members.running_change import other_faults
-from etcdpilot.diagnosing.summary.questions import health_answers
+from etcdpilot.diagnosing.summary.questions import health_answers, is_data_uncompared
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
 from etcdpilot.model.codes.codes import EXPLANATIONS
@@ -162,6 +162,8 @@ def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
         if figure.worry and figure.kind in ("bad", "warn"):
             return HealthVerdict("warn", f"{name} is healthy, but {figure.worry}.", "1 warning")
     rest = "Nothing is urgent." if findings else "There is nothing to do."
+    if is_data_uncompared(cluster.present_diagnosis.evidence):
+        rest = "The data of its members was not compared."
     return HealthVerdict("good", f"{name} is healthy. {rest}", "Healthy")
 
 

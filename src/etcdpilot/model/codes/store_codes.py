@@ -102,7 +102,8 @@ STORE_CODES: dict[str, Explanation] = {
     ),
     "BAK-011": Explanation(
         "A backup store has damaged or missing files",
-        "A check on this machine has found them, or the first store could not take a backup. The store is not asked.",
+        "A check on this machine has found them, or the first store could not take a backup. `doctor` "
+        "reads only the newest backup.",
         "Unless the other store has these files, they cannot be restored.",
         "Take a new backup, and run `etcdpilot backup verify --repair`.",
     ),

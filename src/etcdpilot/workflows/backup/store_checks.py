@@ -27,11 +27,12 @@ from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.retention import kept
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.last_backup import HASHED_BACKUP, forget_backup, note_damage
+from etcdpilot.state.last_backup import forget_backup, note_damage
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import (
     ACCEPTED_LOSSES,
     DAMAGED_COPIES,
+    HASHED_BACKUP,
     IDENTITY,
     LAST_BACKUP,
 )

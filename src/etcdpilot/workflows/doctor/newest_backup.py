@@ -26,8 +26,8 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.units import size
-from etcdpilot.state.last_backup import HASHED_BACKUP, note_damage
-from etcdpilot.state.records import DAMAGED_COPIES
+from etcdpilot.state.last_backup import note_damage
+from etcdpilot.state.records import DAMAGED_COPIES, HASHED_BACKUP
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import single_store
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN

@@ -15,12 +15,13 @@ from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.scripts.inventory import OWN_KILL
 from etcdpilot.hosts.scripts.uninstall import END_OF_LOG, FREE
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.evidence import Elections, Histogram
+from etcdpilot.model.reports.evidence import Consumer, Elections, Histogram
+from etcdpilot.model.reports.log_events import RecentLog
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.installed.stray_data import stray_data_advice
 from etcdpilot.observing.starts.recent_logs import events_in
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
-from etcdpilot.workflows.doctor.last_hour import FEW_LINES, read_recent
+from etcdpilot.workflows.doctor.last_hour import FEW_LINES, read_recent, with_repetitions_confirmed
 from tests.unit.diagnosing.recent_logs import line, log
 from tests.unit.doctor_evidence import MIB, NOW, cluster_evidence, dead, member, slow
 from tests.unit.start_evidence import all_down
@@ -225,3 +226,44 @@ def test_explain_ignores_the_unknown_peers_only_of_the_member_that_stops(host, c
         f"Jan 02 10:00:01 {host} etcd[7]: failed to find member 8e9e05c52164694d in cluster cdf8",
     ]
     assert LogSummary(lines).count_of("stranger") == count
+
+
+@pytest.mark.parametrize(
+    ("ago", "started_ago", "is_error"), [(5, 9000, True), (30, 9000, False), (5, 20, False)]
+)
+def test_a_failing_call_of_a_peer_is_an_error_only_while_it_repeats(ago, started_ago, is_error):
+    lost = line(ago, "prober detected unhealthy status", "dial tcp 10.0.0.12:2380: i/o timeout")
+    second = member(2, metrics={"started": NOW.timestamp() - started_ago})
+    found = diagnose(cluster_evidence(second, logs=(log(1, *[lost] * 10),)))
+    errors = [(each.rule, each.where) for each in found if each.severity.is_bad]
+    assert errors == [("CLU-085", "m1")] * is_error
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "ago", "rules"),
+    [("10.0.0.12", 5, ["CONS-019"]), ("10.0.0.12", 600, ["CONS-012"]), ("other", 5, ["CONS-012"])],
+)
+def test_a_consumer_of_this_cluster_that_is_refused_now_is_an_error(endpoint, ago, rules):
+    patroni = Consumer("Patroni", "m1", "/etc/patroni.yml", (f"https://{endpoint}:2379",))
+    lines = refusals("10.0.0.11", port=" on client endpoint", ago=ago)
+    found = diagnose(cluster_evidence(consumers=(patroni,), logs=(log(2, *lines),)))
+    assert [each.rule for each in found if each.rule != "CONS-001"] == rules
+
+
+@pytest.mark.parametrize("goes_on", [False, True])
+async def test_a_fault_that_was_corrected_a_moment_ago_does_not_repeat_now(tmp_path, goes_on):
+    def lost(ago):
+        error = "dial tcp 10.0.0.12:2380: i/o timeout"
+        return line(ago, "prober detected unhealthy status", error, now=datetime.now(UTC)) + "\n"
+
+    (file := tmp_path / "log").write_text(lost(11) * 10)
+    reader = HostLog(LocalMachine().run, LogSource(file=str(file)), "")
+    events = events_in(
+        "m1", file.read_text().splitlines(), datetime.now(UTC) - timedelta(seconds=9)
+    )
+    if goes_on:
+        file.write_text(file.read_text() + lost(0))
+    members = (member(each, metrics={"started": 1}) for each in (1, 2, 3))
+    evidence = cluster_evidence(*members)
+    recent = await with_repetitions_confirmed(RecentLog("m1", events), reader, 0, evidence)
+    assert [each.repeats_now for each in recent.events] == [goes_on]

@@ -376,7 +376,8 @@ class ForeignMembers:
         """
         config, diagnosis = self.cluster.config, self.diagnosis
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
-        access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
+        could_repair = diagnosis.evidence.manager.allows_repair and fault.denies is None
+        access = MORE_ACCESS if lacks_hosts and could_repair else None
         follow = f"Follow the finding {fault.rule} of {fault.subject}."
         if fault == GOING_BACK:
             follow = "Going back must stop and start all members, and their data must survive that."
