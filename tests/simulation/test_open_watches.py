@@ -2,6 +2,7 @@
 
 import pytest
 
+from lab.generators.simulate.actions import fault
 from lab.generators.simulate.site import AUTH
 from lab.generators.simulate.terminal import KILLED
 from lab.support.extent import long_case
@@ -117,3 +118,55 @@ def test_the_same_command_finishes_an_interrupted_restart(begin, variant, moment
     must(user, "apply --yes")
     assert survivors(user, before) == 0
     assert "restart" not in must(user, "plan")
+
+
+def is_reported(user):
+    """Tell whether `doctor` has the problem, and check that the maintenance agrees."""
+    is_found = OPEN_WATCHES in user.type("doctor --details").text
+    user.type("upkeep run --only doctor")
+    assert (OPEN_WATCHES in user.type("upkeep status").text) == is_found
+    return is_found
+
+
+@pytest.mark.parametrize(
+    "variant",
+    [{"members": 1}, long_case({"members": 2}), long_case({"members": 1, "in_pods": True})],
+)
+def test_a_small_cluster_keeps_an_open_problem_until_its_members_restart(begin, variant):
+    user = begin(auth=True, **variant)
+    before = processes(user)
+    change_auth(user, remove_user)
+    assert "etcdpilot restart" in must(user, "apply --yes")
+    assert "web" not in user.world.leader.store.users
+    must(user, "apply --yes")
+    assert survivors(user, before) == len(before) and is_reported(user)
+    must(user, "restart --yes")
+    assert not is_reported(user)
+
+
+def test_access_is_taken_while_a_host_is_down_and_the_restart_follows_later(begin):
+    user = begin(auth=True)
+    fault(user, "lose", 2)
+    before = processes(user)
+    change_auth(user, remove_user)
+    user.type("apply --yes")
+    assert "web" not in user.world.leader.store.users
+    assert survivors(user, before) == 2 and is_reported(user)
+    user.world.pass_time(600)
+    fault(user, "return", 0)
+    fault(user, "reboot", 1)
+    assert "started since: etcd-0." in must(user, "doctor --details")
+    assert must(user, "plan").count(". restart etcd-") == 1
+    must(user, "apply --yes")
+    assert survivors(user, before) == 0 and not is_reported(user)
+
+
+def test_a_person_ends_the_problem_but_not_the_next_one(begin):
+    user = begin(auth=True, members=1)
+    must(user, "apply --new-password web --yes")
+    assert is_reported(user)
+    must(user, f"upkeep accept {OPEN_WATCHES}")
+    assert OPEN_WATCHES not in must(user, "doctor --details")
+    user.world.pass_time(60)
+    must(user, "apply --new-password web --yes")
+    assert is_reported(user)

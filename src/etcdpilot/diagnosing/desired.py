@@ -34,6 +34,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.way_back import way_to_cancel
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.open_watches import OPEN_WATCHES_CODE, how_to_end
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import StartMembers
@@ -131,6 +133,24 @@ def unfinished_operations(evidence: ClusterEvidence) -> Iterator[Finding]:
                 severity = Severity.INFO
         remedy, about = Remedy(condition, operation.command), operation.kind.value
         yield Finding(UNFINISHED_OPERATION, severity, CLUSTER, what, why, remedy, about=about)
+
+
+def watches_without_access(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report the members that have not started since a change took access away."""
+    desired = evidence.desired
+    if desired is None or desired.open_watches is None or desired.is_changing:
+        return
+    watches = desired.open_watches
+    yield Finding(
+        OPEN_WATCHES_CODE,
+        Severity.WARNING,
+        CLUSTER,
+        "Clients that have lost their access may still receive the keys that they watch.",
+        f"etcd checks permissions only when a watch begins. Access was taken away at {time_text(watches.since)}. "
+        f"Not known to have started since: {listed(watches.members)}.",
+        how_to_end(len(desired.plan.start.voters)),
+        about=watches.subject,
+    )
 
 
 def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -305,6 +325,7 @@ RULES = (
     refused,
     differs,
     unfinished_operations,
+    watches_without_access,
     backups,
     backup_stores,
     *backup_stream.RULES,

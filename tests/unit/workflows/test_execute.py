@@ -395,7 +395,7 @@ async def test_only_saving_the_plan_of_a_new_cluster_records_something(
 ) -> None:
     """`plan` does not take the lock, so it could overwrite what another command has just recorded.
     But for a saved plan of a new cluster, `apply` needs the same token."""
-    monkeypatch.setattr(operations, "plan", planned)
+    monkeypatch.setattr(operations, "plan", lambda context, **_: planned(context))
     state = StateFolder(file.parent / "state")
     writing(state).write(IDENTITY, Identity("dev", "t0k3n", "c1", (), formed))
     chosen = SelectedCluster(file, cluster_file.read_file(file)[0], state.root, ())

@@ -50,6 +50,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.open_watches import OpenWatches
     from etcdpilot.model.state.operations import OpenOperation
     from etcdpilot.model.state.rebuild_record import RebuildRecord
     from etcdpilot.model.state.returned import ReturnedMember
@@ -323,6 +324,7 @@ class DesiredState:
     gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
     state_problem: tuple[str, str, Advice] | None = None  # of a shared state: what, why, remedy
     outdated: Outdatedness | None = None  # the state or the cluster file of this machine
+    open_watches: OpenWatches | None = None  # of clients that have lost their access
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from collections.abc import Collection
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 
 OPEN_WATCHES_CODE = "AUTH-008"
 
@@ -39,3 +40,10 @@ class OpenWatches:
         """Return what is left once these members have started again, or None if nothing is."""
         left = tuple(each for each in self.processes if each[0] not in started)
         return OpenWatches(self.since, left) if left else None
+
+
+def how_to_end(voters: int) -> Remedy:
+    """Advise how to end the open watches of a cluster of this size."""
+    if voters in (1, 2):
+        return Remedy("End them when clients can bear a short outage:", Command("restart"))
+    return Remedy("End them when all members are healthy:", Command("apply"))

@@ -8,11 +8,11 @@ out, and the members stay in the record of open watches.
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.open_watches import OpenWatches
+from etcdpilot.model.state.open_watches import OpenWatches, how_to_end
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import RestartMember, Step
@@ -150,12 +150,5 @@ def watch_warnings(
         yield Remedy(
             f"{listed(names)} cannot be restarted now without a risk for the service. Until then, clients that "
             "have lost their access still receive the keys that they watch there. This stays an open problem.",
-            how_to_end(inputs.observed.membership),
+            how_to_end(len(inputs.wanted.members)),
         )
-
-
-def how_to_end(membership: Membership) -> Remedy:
-    """Advise how to end the open watches of a cluster with these members."""
-    if len(membership.voters) < 3:
-        return Remedy("End them when clients can bear a short outage:", Command("restart"))
-    return Remedy("End them when all members are healthy:", Command("apply"))

@@ -34,6 +34,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
     from etcdpilot.planning.commands.apply import plan as apply_plan
     from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
+    from etcdpilot.planning.converge.watches import open_watches
     from etcdpilot.releases.local_binaries import has_own_directory
     from etcdpilot.state.restores import begun
     from etcdpilot.workflows.change.open_operations import binding_operations
@@ -67,6 +68,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         is_changing=is_changing,
         state_problem=(problem.what, problem.why, problem.advice) if problem else None,
         gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
+        open_watches=open_watches(inputs),
     )
 
 
