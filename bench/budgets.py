@@ -24,6 +24,7 @@ SAME_WORK = Budget(1.1, "the same work, plus noise")
 WITH_CHECKS = Budget(1.5, "the script, plus half for checks")
 GIGABYTES_FROM = 1700  # megabytes of values
 OVER_SCRIPT = Budget(2, "for gigabytes: as much again for verifying the data")
+LOST_MEMBER = Budget(2, "as much again for comparing the keys of the voters")
 LINEAR = Budget(12, "linear growth, plus noise")
 MEMORY = Budget(200, "a tenth of a 2 GB host", "memory")  # MB
 MB_PER_MIB = 1.048576

@@ -19,7 +19,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.budgets import LINEAR, MEMORY, OVER_SCRIPT
+from bench.budgets import LINEAR, LOST_MEMBER, MEMORY, OVER_SCRIPT
 from bench.emergencies import SCRIPT, SILENCE, outage
 from bench.harness import Report, command_line, positive
 from bench.outage_clusters import FAULTS, LOST_MAJORITY, OutageCluster, local_members
@@ -69,7 +69,7 @@ def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: b
         return [each.first_write if is_rebuild else each.healthy for each in runs]
 
     work, times = f"repair, {fault}, {mebibytes} MiB", seconds(large)
-    report.ratio(work, times, seconds(script), SCRIPT, OVER_SCRIPT)
+    report.ratio(work, times, seconds(script), SCRIPT, OVER_SCRIPT if is_rebuild else LOST_MEMBER)
     if is_rebuild:
         report.ratio(work, times, seconds(raising), "a script that raises the revision")
     else:

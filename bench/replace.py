@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from bench.budgets import GIGABYTES_FROM, MEMORY, OVER_SCRIPT, WITH_CHECKS
+from bench.budgets import LOST_MEMBER, MEMORY
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import follow_successful
@@ -52,7 +52,7 @@ def main() -> int:
         times["ours"],
         times["script"],
         "a script",
-        OVER_SCRIPT if options.megabytes >= GIGABYTES_FROM else WITH_CHECKS,
+        LOST_MEMBER,
     )
     report.limit(f"member replace, {options.megabytes} MB, memory", max(peaks), MEMORY, "MB")
     return report.exit_code

@@ -46,9 +46,11 @@ def cluster(tmp_path_factory):
 
 
 def repair(cluster, *words, **variables):
-    process = Folder.at(cluster.directory).begin_python(
-        "-c", PROGRAM, "repair", "--yes", *words, **variables
-    )
+    return run(cluster, "repair", *words, **variables)
+
+
+def run(cluster, *words, **variables):
+    process = Folder.at(cluster.directory).begin_python("-c", PROGRAM, *words, "--yes", **variables)
     output = "".join(filter(None, process.communicate(timeout=600)))
     return process.returncode, " ".join(output.split())
 
@@ -83,6 +85,15 @@ def test_a_member_without_data_joins_first_and_votes_after_the_comparison(cluste
     assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": CANARY, "etcd-2": CANARY}
 
 
+def test_a_replacement_is_compared_also_after_an_interruption(cluster):
+    lose_disk(cluster)
+    code, said = run(cluster, "member", "replace", "etcd-2", KILL="yes")
+    assert code == 9 and LATE in said, said
+    code, said = run(cluster, "member", "replace", "etcd-2")
+    assert code == 0 and LATE in said, said
+    assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": CANARY, "etcd-2": CANARY}
+
+
 def test_a_member_with_damaged_data_leaves_only_after_the_comparison(cluster):
     cluster.kill("etcd-2")
     database = data_of(cluster, "etcd-2") / "member/snap/db"
@@ -114,7 +125,12 @@ def test_a_learner_never_votes_for_a_leader_with_other_keys_even_after_an_interr
     assert "etcdpilot apply" not in promotion.err
     assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
 
-    shutil.rmtree(data_of(cluster, "etcd-2"))  # so the next repair compares late again
+    shutil.rmtree(data_of(cluster, "etcd-2"))  # so the next join compares late again
+    code, said = run(cluster, "apply")
+    assert code == 4 and "etcd-2 is removed again" in said, said
+    assert voters_and_canaries(cluster) == {"etcd-0": CANARY, "etcd-1": OTHER}
+
+    shutil.rmtree(data_of(cluster, "etcd-2"))
 
     code, said = repair(cluster)
     assert code != 0 and "different keys" in said and "Another program" not in said, said
