@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.agreement import SILENT, Voters
+from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import ALONE, Digests, Effort, outliers_in
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
@@ -27,6 +28,7 @@ class AskedMembers:
 
     voters: Voters
     members: Mapping[str, AnsweringMember]
+    is_corrupt: bool  # the alarm CORRUPT is raised
 
     def with_snapshot(self, name: str, file: Path) -> AskedMembers:
         """Note a snapshot that this member has sent since its answer, so that it is read."""
@@ -56,7 +58,9 @@ class AskedMembers:
         digests: Digests = dict.fromkeys(names, SILENT)
         if len(answering) < 2:
             return digests | dict.fromkeys(answering, ALONE)
-        return digests | await digests_of(answering, Effort.COMPLETE, reads_keys=bool(learner))
+        return digests | await digests_of(
+            answering, Effort.COMPLETE, writes_are_refused=self.is_corrupt, reads_keys=bool(learner)
+        )
 
 
 async def ask_members(
@@ -87,4 +91,5 @@ async def ask_members(
     answering = voters.intersection(members)
     followed = {members[name].status.leader for name in answering}
     leader = next((name for name, entry in entries.items() if entry.id in followed), "")
-    return AskedMembers(Voters(answering, voters - answering, leader=leader), members)
+    is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in observed.alarms)
+    return AskedMembers(Voters(answering, voters - answering, leader=leader), members, is_corrupt)

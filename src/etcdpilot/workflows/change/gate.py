@@ -167,7 +167,9 @@ async def evidence_if_nothing_is_given_up(
     plan: Plan, affected: AffectedMembers, context: ClusterContext
 ) -> ClusterEvidence | None:
     """Return the evidence without a comparison of keys, if no member leaves with any write."""
-    leaving = replace(affected, set_aside=affected.set_aside | affected.removed)
+    hosts_of_replaced = map(plain_name, affected.removed)  # if they are replaced in place
+    names = affected.set_aside.union(affected.removed, hosts_of_replaced)
+    leaving = replace(affected, set_aside=names)
     evidence = await evidence_for_plan(context, leaving, Effort.NONE, plan)
     return evidence if gives_up_no_write(affected, evidence.copies) else None
 
