@@ -8,31 +8,63 @@ import secrets
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from enum import Enum
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.backup_stores import opened_snapshot
+from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.periods import time_of
 from etcdpilot.features.dashboard.pieces import local
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import time_text
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.keys.undo import plan_undo
+from etcdpilot.workflows.keys.undo import plan_taking_back, plan_undo
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.key_value import KeyValue
-    from etcdpilot.workflows.keys.undo import UndoPlan
+    from etcdpilot.workflows.keys.undo import KeyUndo, UndoPlan
+
+MOST_UNDOS = 5
+
+
+class Scope(Enum):
+    """Says which of the keys that begin with a prefix are meant."""
+
+    BELOW = ""
+    FOLDER = "folder"  # those that are in no further folder
+    KEY = "key"  # the prefix is the whole key
+
+
+@dataclass(frozen=True, slots=True)
+class ChosenKeys:
+    """The keys of a scope, for `in`."""
+
+    prefix: bytes
+    scope: Scope
+
+    def __contains__(self, key: object) -> bool:
+        assert isinstance(key, bytes)
+        rest = key.removeprefix(self.prefix)
+        match self.scope:
+            case Scope.BELOW:
+                return True
+            case Scope.FOLDER:
+                return b"/" not in rest.lstrip(b"/") and not rest.endswith(b"/")
+            case Scope.KEY:
+                return not rest
 
 
 @dataclass(frozen=True, slots=True)
 class UndoWish:
-    """One of `backup`, `revision` and `at` says when."""
+    """One of `backup`, `revision` and `at` says when. Or `change` names an undo to take back."""
 
     prefix: bytes
     backup: str = ""
@@ -40,10 +72,12 @@ class UndoWish:
     at: str = ""
     only_missing: bool = True
     drop_leases: bool = False
+    scope: Scope = Scope.BELOW
+    change: str = ""
 
     @property
     def has_source(self) -> bool:
-        return bool(self.backup or self.revision or self.at)
+        return bool(self.backup or self.revision or self.at or self.change)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,15 +91,17 @@ class EarlierKeys:
 
 @dataclass(frozen=True, slots=True)
 class UndoOffer:
-    """`token` names it in the approval."""
+    """`token` names it in the approval. `command` is None if `kv undo` would change more keys."""
 
     plan: UndoPlan
     notes: tuple[str, ...]
-    command: Command
+    command: Command | None
     token: str = field(default_factory=lambda: secrets.token_hex(16))
 
 
 async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
+    if wish.change:
+        return await offer_to_take_back(wish.change, cluster, client)
     if wish.backup:
         earlier = await keys_of_backup(wish, cluster)
     elif wish.revision:
@@ -78,13 +114,41 @@ async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient)
         earlier.kvs,
         only_missing=wish.only_missing,
         drop_leases=wish.drop_leases,
+        only_keys=ChosenKeys(wish.prefix, wish.scope),
     )
+    if wish.scope is not Scope.BELOW:
+        return UndoOffer(plan, earlier.notes, None)
     command = Command("kv undo {}", wish.prefix)
     command = command.option("--backup", wish.backup).option("--revision", earlier.revision or None)
     command = command.plus("--only-missing") if wish.only_missing else command
     return UndoOffer(
         plan, earlier.notes, command.plus("--drop-leases") if wish.drop_leases else command
     )
+
+
+async def offer_to_take_back(change: str, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
+    """Offer to take back the writes of one undo, and none of another client."""
+    work = cluster.undos.get(change)
+    if work is None:
+        raise SpecError(
+            "The dashboard no longer knows this change.",
+            why=f"It remembers the last {MOST_UNDOS}, until it stops.",
+            remedy="Go back to a time before it, and check the list for the keys of other clients.",
+        )
+    plan, of_others = await plan_taking_back(client, work)
+    notes = ["Only the keys that you have changed."]
+    if of_others:
+        names = listed(tuple(map(printable, of_others[:20])))
+        more = f", and {len(of_others) - 20:,} more" if len(of_others) > 20 else ""
+        notes.append(f"Left alone, because others have changed them since: {names}{more}.")
+    return UndoOffer(plan, tuple(notes), None)
+
+
+def remember_undo(change: str, work: KeyUndo, cluster: WatchedCluster) -> None:
+    """Keep what an undo has replaced, so that it can be taken back."""
+    cluster.undos[change] = work
+    for oldest in list(cluster.undos)[:-MOST_UNDOS]:
+        del cluster.undos[oldest]
 
 
 async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys:

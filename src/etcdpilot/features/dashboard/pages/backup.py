@@ -15,6 +15,7 @@ from etcdpilot.console.text import printable
 from etcdpilot.etcd.api.txn import Get
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
+from etcdpilot.features.dashboard.earlier_keys import Scope
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_tree import PART
 from etcdpilot.features.dashboard.layout import Page, Visit, link_to, plan_address
@@ -135,11 +136,15 @@ def groups_view(visit: Visit, name: str, found: BackupChanges) -> Html:
     for prefix, counts in list(found.counts.items())[:SHOWN_PREFIXES]:
         shown = printable(prefix) or "(all keys)"
         text, scope = ("Bring back", "") if counts["deleted"] else ("Undo", "yes")
-        undo = link_to(cluster, "undo", prefix=prefix, backup=name, all=scope)
+        # The folders in it may have rows of their own.
+        is_divided = any(each != prefix and each.startswith(prefix) for each in found.counts)
+        only = Scope.FOLDER if is_divided else Scope.BELOW
+        undo = link_to(cluster, "undo", prefix=prefix, only=only.value, backup=name, all=scope)
         listing = link_to(cluster, "backup", name=name, prefix=prefix) + "#keys"
         numbers = [whole(counts[word] or None) for word in KINDS]
         kind = "main" if counts["deleted"] else ""
-        action = button(f"{text}…", undo, kind, spoken=f"{text} the keys below {shown}")
+        where = "directly in" if is_divided else "below"
+        action = button(f"{text}…", undo, kind, spoken=f"{text} the keys {where} {shown}")
         rows.append([tag("a", shown, href=listing), *numbers, action])
     more = len(found.counts) - len(rows)
     head = ("Prefix", "Deleted", "Changed", "Added", "Action")
@@ -181,7 +186,13 @@ def keys_view(visit: Visit, name: str, found: BackupChanges) -> Html:
     rows: list[list[Content]] = []
     for key, word in changes:
         old = link_to(
-            cluster, "undo", prefix=key, backup=name, show="values", all=int(word != "deleted")
+            cluster,
+            "undo",
+            prefix=key,
+            only=Scope.KEY.value,
+            backup=name,
+            show="values",
+            all=int(word != "deleted"),
         )
         value = tag("a", "Old value", href=old, aria_label=f"Old value of {printable(key)}")
         link = tag("a", printable(key), href=link_to(cluster, "key", key=key))

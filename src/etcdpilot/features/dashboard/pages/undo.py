@@ -8,7 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from etcdpilot.console.text import printable
-from etcdpilot.features.dashboard.earlier_keys import UndoOffer, UndoWish, offer_for
+from etcdpilot.features.dashboard.earlier_keys import (
+    Scope,
+    UndoOffer,
+    UndoWish,
+    offer_for,
+    remember_undo,
+)
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_values import difference_view
 from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to
@@ -38,7 +44,23 @@ from etcdpilot.workflows.keys.undo import LEASED, KeyUndo, Reversal, UndoPlan
 
 TITLE = "Bring back keys"
 SHOWN, LONGEST_SHOWN = 100, 20_000  # keys, and bytes of a value
-FIELDS = ("prefix", "backup", "at", "revision", "all", "drop-leases", "show", "skip")
+FIELDS = (
+    "prefix",
+    "only",
+    "backup",
+    "at",
+    "revision",
+    "change",
+    "all",
+    "drop-leases",
+    "show",
+    "skip",
+)
+SCOPES = {
+    Scope.BELOW: "All that begin with this",
+    Scope.FOLDER: "Those directly in this folder",
+    Scope.KEY: "Only this key",
+}
 EFFECTS = {
     "added": ("good", "bring back"),
     "changed": ("warn", "change back"),
@@ -48,6 +70,11 @@ EFFECTS = {
 
 def wish_of(visit: Visit) -> UndoWish:
     """A time or a revision goes before the backup, which the form always names."""
+    if change := visit.text("change"):
+        return UndoWish(b"", only_missing=False, change=change)
+    scopes = {each.value: each for each in Scope}
+    if visit.text("only") not in scopes:
+        raise SpecError(f"{visit.text('only')!r} is neither `key` nor `folder`.")
     at, revision = visit.text("at"), visit.number("revision")
     if visit.text("revision") and not revision:
         raise SpecError(f"{visit.text('revision')!r} is not a revision.")
@@ -60,6 +87,7 @@ def wish_of(visit: Visit) -> UndoWish:
         at,
         only_missing=not visit.text("all"),
         drop_leases=bool(visit.text("drop-leases")),
+        scope=scopes[visit.text("only")],
     )
 
 
@@ -70,9 +98,8 @@ def same_page(visit: Visit, **other: str | int) -> str:
 async def undo_page(visit: Visit) -> Page:
     cluster, wish = visit.cluster, wish_of(visit)
     await cluster.list_backups(is_update=visit.is_update)
-    page = Page(
-        TITLE, [("form", wish_form(visit, wish))], None, Command("kv undo PREFIX --since 10m")
-    )
+    form = NOTHING if wish.change else wish_form(visit, wish)
+    page = Page(TITLE, [("form", form)], None, Command("kv undo PREFIX --since 10m"))
     if not wish.has_source:
         return page
     # The plan stays as it is while somebody reads it.
@@ -97,16 +124,21 @@ def wish_form(visit: Visit, wish: UndoWish) -> Html:
     ]
     backups = tag("select", options or tag("option", "none", value=""), id="backup", name="backup")
     scopes = [
+        tag("option", text, value=scope.value, selected=scope is wish.scope)
+        for scope, text in SCOPES.items()
+    ]
+    effects = [
         tag("option", "Bring back deleted keys", value=""),
         tag("option", "Undo all changes", value="yes", selected=not wish.only_missing),
     ]
     form = query_form(
         address(visit.cluster, "undo"),
-        text_field("prefix", "Keys that begin with", value=wish.prefix.decode(errors="replace")),
+        text_field("prefix", "Prefix or key", value=wish.prefix.decode(errors="replace")),
+        form_field("Which keys", tag("select", scopes, id="only", name="only"), "only"),
         form_field("From the backup", backups, "backup"),
         text_field("at", f"or the time ({zone()})", value=wish.at, placeholder="10m, or 14:05"),
         text_field("revision", "or the revision", value=wish.revision or "", inputmode="numeric"),
-        form_field("What", tag("select", scopes, id="all", name="all"), "all"),
+        form_field("What", tag("select", effects, id="all", name="all"), "all"),
         tag("button", "Show the keys", class_=None if wish.has_source else "main"),
     )
     return tag("div", form, class_="card")
@@ -156,6 +188,8 @@ def keys_notice(why: str, keys: Sequence[bytes]) -> Html:
 def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
     if not plan.expired:
         return None
+    if wish_of(visit).change:
+        return keys_notice("Left out, because the lease has ended", [x.key for x in plan.expired])
     text = (
         f"{counted(len(plan.expired), 'key is', 'keys are')} left out, because the lease has ended."
     )
@@ -164,7 +198,9 @@ def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
 
 
 def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
-    command = command_box(offer.command.line(visit.cluster.selection))
+    command = offer.command and command_box(offer.command.line(visit.cluster.selection))
+    if not visit.changes and command is None:
+        return tag("p", "This dashboard is read-only. Start it with --allow-changes.")
     if not visit.changes:
         return joined(tag("p", "This dashboard is read-only. On the command line:"), command)
     keys, only_adds = counted(counts.total(), "key"), counts.total() == counts["added"]
@@ -176,6 +212,8 @@ def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
         if only_adds
         else tag("button", f"Change {keys}", class_="main danger"),
     )
+    if command is None:
+        return form
     return joined(form, tag("p", "The same on the command line:", class_="why after"), command)
 
 
@@ -226,13 +264,16 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
         failure = error
     cluster.questions.forget_all()
     if work.undone:
+        remember_undo(offer.token, work, cluster)
         what = f"{counted(len(work.undone), 'key was', 'keys were')} reverted in the dashboard"
         cluster.writer.did("keys", what)
-    body = joined(result_view(visit, work, failure))
+    body = joined(result_view(visit, work, offer.token, failure))
     return Page(TITLE, [], None, fixed=body, is_answer=True, status=400 if failure else 200)
 
 
-def result_view(visit: Visit, work: KeyUndo, failure: ClusterFailed | None) -> Iterator[Html]:
+def result_view(
+    visit: Visit, work: KeyUndo, change: str, failure: ClusterFailed | None
+) -> Iterator[Html]:
     cluster, plan = visit.cluster, work.plan
     is_whole = len(work.undone) == len(plan.reversals)
     verb = "brought back" if wish_of(visit).only_missing else "changed"
@@ -242,9 +283,9 @@ def result_view(visit: Visit, work: KeyUndo, failure: ClusterFailed | None) -> I
     if failure is not None:
         yield error_view(failure, cluster)
     folder = plan.prefix[: plan.prefix.rfind(b"/") + 1]
-    back = link_to(cluster, "undo", prefix=plan.prefix, revision=plan.revision, all="yes")
+    back = link_to(cluster, "undo", change=change)
     yield actions(
         button("Show what is left", same_page(visit), "main") if failure else None,
         button("Open the keys", link_to(cluster, "keys", prefix=folder)),
-        button("Take this back…", back) if work.undone else None,
+        button("Take this back…", back) if work.written else None,
     )
