@@ -156,6 +156,7 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> BackupSpec:
             schedule=own_backups.schedule or schedule,
             keep=snapshots_per_member(own_backups.keep, keep, own_backups.schedule or schedule),
             scheduled=backup.on_members is not None,
+            keeps_periods=not (own_backups.keep or (keep and keep.last)),
         ),
     )
 

@@ -371,8 +371,8 @@ class OnMembersSection(Section):
         "Default: the value of `backup.schedule`."
     )
     keep: Count | None = optional(
-        "How many snapshots stay on each host. Default: the number of backups that `backup.keep` keeps, or 7 without "
-        "`backup.keep`.",
+        "How many snapshots stay on each host. Default: `backup.keep.last`. Without that, one for each period of the "
+        "schedule, as many as `backup.keep` says or 7, and all of the last hour.",
         7,
     )
 

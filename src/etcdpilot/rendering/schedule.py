@@ -227,6 +227,8 @@ SCRIPT = r"""#!/bin/sh
 # Written by etcdpilot. Saves a snapshot of this member, and checks it with the SHA-256 that etcd writes at its end:
 # backup.sh DIRECTORY KEEP NAME ETCDCTL OPTION...
 # X.db is complete if X.db.sha256 exists, which is written last. The newest KEEP snapshots are kept.
+# If KEEP is COUNT/SECONDS, the newest of each of COUNT periods is kept, all of the last hour, and the oldest until
+# there are that many periods.
 set -eu
 export LC_ALL=C ETCDCTL_API=3
 umask 077
@@ -236,6 +238,34 @@ shift 3
 fail() {
     printf 'the snapshot was not kept: %s\n' "$1" >&2
     exit 1
+}
+
+discard() {
+    rm -f -- "$1" "${1%.sha256}"
+}
+
+seconds_in_name() {
+    stamp=${1##*-}
+    stamp=${stamp%%Z*}
+    clock=${stamp#*T}
+    minute=${clock#??}
+    date -u -d "${stamp%T*} ${clock%????}:${minute%??}:${clock#????}" +%s
+}
+
+# Reads the names, the newest first. One with a date in the future, or with none, stays and takes no place.
+prune_by_period() {
+    count=${keep%/*} length=${keep#*/} oldest=$1
+    now=$(date +%s) places=0 previous=
+    while read -r sum; do
+        taken=$(seconds_in_name "$sum") || continue
+        [ "$taken" -le "$now" ] || continue
+        period=$(((taken + 3 * 86400) / length)) # weeks begin on Monday
+        if [ "$places" -lt "$count" ] && { [ "$period" != "$previous" ] || [ "$sum" = "$oldest" ]; }; then
+            places=$((places + 1)) previous=$period
+        elif [ "$((now - taken))" -gt 3600 ]; then
+            discard "$sum"
+        fi
+    done
 }
 
 # The directory may belong to another user, who could put a link where root writes. So root creates its own directory there,
@@ -270,10 +300,15 @@ sync -- .
 # Not those of a member whose name begins with this one.
 day='[0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]'
 set -- "./$name"-${day}T*Z.db.sha256
-while [ "$#" -gt "$keep" ]; do
-    rm -f -- "$1" "${1%.sha256}"
-    shift
-done
+case $keep in
+*/*) printf '%s\n' "$@" | sort -r | prune_by_period "$1" ;;
+*)
+    while [ "$#" -gt "$keep" ]; do
+        discard "$1"
+        shift
+    done
+    ;;
+esac
 for old in "./$name"-${day}T*Z.db; do
     [ ! -e "$old" ] || [ -e "$old.sha256" ] || rm -f -- "$old"
 done
@@ -282,11 +317,12 @@ done
 
 def member_job(spec: ClusterSpec, member: MemberSpec) -> Job:
     there = on_members(spec)
+    period = int(interval_of(there.schedule).total_seconds())
     command = (
         "/bin/sh",
         script_path(member),
         there.directory,
-        str(there.keep),
+        f"{there.keep}/{period}" if there.keeps_periods else str(there.keep),
         member.name,
         *etcdctl(spec, member),
     )

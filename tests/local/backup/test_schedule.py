@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import shutil
 import stat
 import subprocess
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
+from etcdpilot.clusterfile.load import load
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.backups import BackupSpec, OnMembers
@@ -19,6 +22,7 @@ from etcdpilot.rendering.schedule import (
     SCRIPT,
     Job,
     cron_line,
+    member_job,
     member_schedule,
     service_text,
     timer_text,
@@ -82,6 +86,43 @@ async def test_a_member_saves_itself_with_nothing_but_sh_and_etcdctl_and_keeps_t
         # The limit applies to each member separately, and a-1 is another member.
         assert len(kept) == 3 and first in kept and "a-1-20200101T000000Z.db" in kept
         assert not any(name.startswith(".") for name in names(directory))
+
+
+def left_after_a_run(folder: Path, settings: dict, hours_ago: list[float]) -> list[float]:
+    """Run the command of a member's timer beside snapshots of these ages."""
+    (folder / "bin").mkdir(parents=True)
+    etcdctl, database = folder / "bin/etcdctl", folder / "database"
+    database.write_bytes(bytes(512) + hashlib.sha256(bytes(512)).digest())
+    etcdctl.write_text(f'#!/bin/sh\ncase "$*" in *save*) cp {database} new;; esac\n')
+    etcdctl.chmod(0o755)
+    settings["on-members"] = {"directory": str(folder / "there"), **settings.get("on-members", {})}
+    members = [{"name": "a", "host": "192.0.2.1"}]
+    document = {"name": "prod", "etcd": {"version": "3.5.35"}, "members": members}
+    spec = load(json.dumps(document | {"backup": settings})).spec
+    *_, directory, keep, name = member_job(spec, spec.members[0]).command[:5]
+    now = datetime.now(UTC)
+    (folder / "there").mkdir()
+    files = {x: folder / f"there/a-{now - timedelta(hours=x):%Y%m%dT%H%M%SZ}.db" for x in hours_ago}
+    for file in files.values():
+        file.touch()
+        file.with_suffix(".db.sha256").touch()
+    subprocess.run(["sh", "-c", SCRIPT, "sh", directory, keep, name, etcdctl], check=True)
+    return [age for age, file in files.items() if file.exists()]
+
+
+def test_a_member_keeps_the_last_hour_and_its_oldest_snapshot_unless_a_count_is_written(tmp_path):
+    hour = datetime.now(UTC).hour
+    noon = hour + 36  # of the day before yesterday
+    recent, old = [0.1, 0.2, 0.3, 0.4], [noon, noon + 1, noon + 2]
+    for number, (settings, left) in enumerate(
+        (
+            ({"keep": {"daily": 4}}, [*recent, noon, noon + 2]),
+            ({"keep": {"daily": 1}}, recent),
+            ({"keep": {"last": 2, "daily": 4}}, [0.1]),
+            ({"on-members": {"keep": 2}}, [0.1]),
+        )
+    ):
+        assert left_after_a_run(tmp_path / str(number), settings, recent + old) == left
 
 
 def _wait_for_another_second(name: str) -> None:

@@ -67,14 +67,18 @@ def test_the_copied_state_of_a_release_counts_as_up_to_date(tmp_path, release):
 
 @pytest.mark.parametrize("release", releases_with("timers"))
 def test_the_timers_of_a_release_have_the_same_units(tmp_path, release):
-    """Nothing rewrites the controller's units after an upgrade, so the old ones must suffice."""
+    """Nothing rewrites the controller's units after an upgrade, so the old ones must suffice.
+    `apply` does rewrite the script and the service of a member."""
     files = (HERE / release / "timers").iterdir()
     recorded = {each.name: moved(each.read_text(), tmp_path) for each in files}
     for name, text in recorded.items():  # test_timer_caches.py runs with the former cache
         recorded[name] = text.replace(
             "Directory=etcdpilot\n", "Directory=etcdpilot-root\n"
         ).replace("=/var/cache\n", "=/var/cache/etcdpilot-root\n")
-    assert inspection.timers(tmp_path) == recorded
+    written = inspection.timers(tmp_path)
+    for name in ("backup.sh", "etcd-backup.service"):
+        del written[name], recorded[name]
+    assert written == recorded
 
 
 @pytest.mark.parametrize("release", releases_with("timers"))

@@ -127,9 +127,14 @@ def install_on_members(
         return
     wanted, _ = read(chosen.file)
     settings = on_members(wanted)
+    kept = (
+        f"those of the last {settings.keep} runs of the timer"
+        if settings.keeps_periods
+        else f"the newest {settings.keep}"
+    )
     say(
         Remedy(
-            f"The members now take the backups. Each host keeps the newest {settings.keep} in {settings.directory}.",
+            f"The members now take the backups. Each host keeps {kept} in {settings.directory}.",
             "They are lost if the host is lost. To copy them to this machine and verify them, run this",
             "regularly, for example with cron:",
             Command("backup collect").plus(

@@ -35,7 +35,8 @@ PART = r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ?([A-Za-z]+)"
 # A longer pause between backups may be a jump of the clock, so it makes nothing old.
 CLOCK_JUMP = timedelta(days=8)
 LONGEST = 100 * UNITS["y"]
-# `backup.keep` of new cluster files. It suits every schedule, and keeps at most 49 backups.
+# `backup.keep` of new cluster files. It suits every schedule, and keeps at most 49 backups
+# beside those of the last hour.
 INITIAL_KEEP = {"hourly": 24, "daily": 7, "weekly": 6, "monthly": 12}
 
 
@@ -47,6 +48,7 @@ class OnMembers:
     schedule: str = DAILY
     keep: int = 7
     scheduled: bool = False  # the cluster file asks for them
+    keeps_periods: bool = True  # `keep` counts periods of the schedule, as no count was written
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,13 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile, Generation, Settings
-from etcdpilot.model.state.retention import MEMBERS_KEEP, Retention, count_in, snapshots_per_member
+from etcdpilot.model.state.retention import (
+    KEEP,
+    MEMBERS_KEEP,
+    Retention,
+    count_in,
+    snapshots_per_member,
+)
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION, RETENTION, SCHEDULES
 from etcdpilot.workflows.change.outdated_copies import is_tracked
@@ -84,5 +90,6 @@ def with_agreed_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
     if before <= after:
         return wanted
     backup = wanted.backup or BackupSpec("")
-    on_members = replace(backup.on_members, keep=before)
+    has_count = count_in(agreed, MEMBERS_KEEP) or count_in(agreed, f"{KEEP}.last")
+    on_members = replace(backup.on_members, keep=before, keeps_periods=not has_count)
     return replace(wanted, backup=replace(backup, on_members=on_members))
