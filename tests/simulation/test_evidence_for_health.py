@@ -11,6 +11,7 @@ from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
 from lab.generators.simulate.world.api import EtcdApi
 from lab.generators.simulate.world.calls import refusal
 from lab.generators.simulate.world.machine import File
+from lab.generators.simulate.world.store import Store
 from tests.simulation.story_steps import wait
 
 PATRONI_CERTIFICATE = "/etc/patroni/etcd/patroni.crt"
@@ -114,3 +115,22 @@ def test_a_follower_that_cannot_renew_leases_is_an_error_for_all(begin, monkeypa
         ended = user.type(command)
         assert ended.code and "cannot renew leases" in ended.text, ended.text
     assert user.type("backup save").code == 0
+
+
+def test_the_headline_says_that_the_data_of_a_large_cluster_was_not_compared(begin, monkeypatch):
+    user = begin()
+    monkeypatch.setattr(Store, "bytes_in_use", 300 << 20)
+    headline = " ".join(user.type("doctor").text.partition("\n\n")[0].split())
+    assert "the members' data was not compared" in headline, user.transcript[-1]
+    assert "not compared" not in user.type("doctor --compare-data").text
+
+
+def test_an_encrypted_backup_is_hashed_without_a_key(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["backup"]["encrypt-to"] = [document["backup"]["recovery-key"]]
+    assert user.type("apply --yes").code == 0
+    saved = json.loads(user.site.run(("backup", "save", "-o", "json")).text)
+    assert saved["where"].endswith(".age") and answer(doctor(user), "restore") == "yes"
+    flip_a_byte(Path(saved["where"].removeprefix("file://")))
+    assert answer(doctor(user), "restore") == "no"

@@ -13,6 +13,8 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashResult
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
@@ -60,14 +62,18 @@ def backup_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     if not (backups and backups.newest and backups.newest_hash):
         return
     if backups.newest_hash.result is HashResult.UNREAD:
-        where, verify = backups.newest.where, Command("backup verify latest")
-        store, is_in_store, _ = where.partition(f"/{backups.newest.name}")
-        settings = evidence.wanted.backup if evidence.wanted else None
-        if not is_in_store:
-            verify = Command("doctor --deep")
-        elif not (settings and any(each.store.startswith(store) for each in settings.stores)):
-            verify = verify.option("--store", store)
-        yield f"the file of the newest backup: {backups.newest_hash.why}; " + verify
+        command = reading_command(backups.newest, evidence.wanted)
+        yield f"the file of the newest backup: {backups.newest_hash.why}; " + command
+
+
+def reading_command(backup: LastBackup, wanted: ClusterSpec | None) -> Command:
+    """Return the command that hashes this backup: in a store, or saved as a file of its own."""
+    store, is_in_store, _ = backup.where.partition(f"/{backup.name}")
+    if not is_in_store:
+        return Command("doctor --deep")
+    listed_stores = wanted.backup.stores if wanted and wanted.backup else ()
+    is_listed = any(each.store.startswith(store) for each in listed_stores)
+    return Command("backup verify latest").option("--store", None if is_listed else store)
 
 
 def event_gaps(evidence: ClusterEvidence) -> Iterator[str]:

@@ -67,6 +67,13 @@ class Backups:
     may_be_fork: bool = False  # the cluster from which this one was restored may still run
 
     @property
+    def is_newest_present(self) -> bool | None:
+        """Whether the stored file exists. None if nobody has looked, or it could not be read."""
+        if self.newest_hash is None or self.newest_hash.result is HashResult.UNREAD:
+            return None
+        return self.newest_hash.result is not HashResult.MISSING
+
+    @property
     def command(self) -> str:
         """The verb that brings a new backup."""
         return "backup collect" if self.on_members else "backup save"

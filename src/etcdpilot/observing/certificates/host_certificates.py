@@ -207,7 +207,7 @@ def collect_file(
     renewal = kubeadm.renewal(
         f"Run this as root on {member.host}:", directory, [kubeadm.API_SERVER]
     )
-    return replace(certificate, remedy=renewal, is_vital=False)
+    return replace(certificate, amend=lambda finding: finding.instead(renewal), is_vital=False)
 
 
 def key_path(member: MemberSpec, path: str, given_role: str, wanted: ClusterSpec) -> str:

@@ -3,21 +3,17 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import (
     CORRUPT_ALARM,
     DATABASE_FULL,
     NO_QUORUM,
     UNREACHABLE_FROM_HERE,
 )
-from etcdpilot.model.etcd.agreement import own_failures
-from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.next_step import Question, Repair
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import kind_of, merged
-from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.next_step import answers_in
 
@@ -66,29 +62,13 @@ def causes_of(step: Repair | Question, diagnosis: Diagnosis) -> list[Finding]:
 def show_doubts(diagnosis: Diagnosis, run: RepairRun, without: Collection[Finding] = ()) -> None:
     """Show what speaks against a success, such as data beside an empty cluster.
 
-    The findings in `without` are skipped. Unchecked certificates and data are named too.
+    The findings in `without` are skipped. Certificates that were not checked are named too.
     """
     for finding in diagnosis.findings:
         if is_doubt(finding) and finding not in without:
             run.user.show_finding(finding)
     for gap in diagnosis.evidence.unseen_certificates:
         run.user.tell(f"Not checked: {gap}")
-    is_too_large = any(member.hash == TOO_LARGE for member in diagnosis.evidence.members)
-    if is_too_large and not run.report.changes:
-        compare = Command("doctor --compare-data")
-        run.user.tell("Not checked: whether all members hold the same data: " + compare)
-
-
-def why_uncompared(diagnosis: Diagnosis) -> str:
-    """Say whose keys a diagnosis has not compared with the others', or return an empty text."""
-    voters = [member for member in diagnosis.evidence.members if member.is_voter]
-    unread = own_failures({member.name: member.hash for member in voters})
-    if len(voters) < 2 or not unread:
-        return ""
-    reasons = "; ".join(dict.fromkeys(each.why for each in unread.values()))
-    return (
-        f"No fault was found, but the keys of {listed(tuple(unread))} were not compared: {reasons}."
-    )
 
 
 def is_doubt(finding: Finding) -> bool:
