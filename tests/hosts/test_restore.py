@@ -74,7 +74,8 @@ def test_a_cluster_is_restored_on_its_own_hosts_however_often_the_controller_die
         codes = []
         for moment in moments:
             codes.append(site.run_and_kill(moment, "restore", *words).returncode)
-            words = MEANT
+            if not (site.state / "unpacked.json").exists():  # otherwise it has stopped nothing
+                words = MEANT
             for host in site.lab.hosts:
                 # Otherwise the next command is refused for half a minute.
                 host.run("rm -rf /run/etcdpilot/prod.lock")

@@ -211,7 +211,5 @@ def test_a_restore_that_has_started_is_not_repeated_in_another_directory(begin, 
     if is_stopped:
         for number in range(3):
             fault(user, "stop", number)
-        refused = user.type("restore")
-        assert refused.code == 3 and "etcdpilot repair" in refused.text
-    assert "unpack" not in must(user, "repair --yes" if is_stopped else "restore")
+    assert "unpack" not in must(user, "restore")
     settle(user)

@@ -115,7 +115,7 @@ class Cluster(Folder):
     ) -> int:
         """Run a command again and again, and kill it each time, until it reaches its end. Returns
         the number of rounds. A round kills the command once at each of the moments. `again` is the
-        command that continues the first one, if it is another.
+        command that continues the first one, if it is another: that of a restore once it has begun.
 
         The moments count from the first step of a run. Some steps come first again after a kill:
         those that change nothing, such as a probe, and those that had only begun. If a round was
@@ -133,7 +133,8 @@ class Cluster(Folder):
                 )
                 here.add((moment, last_begun(self.state / "journal.jsonl")))
                 self.check_after_kill()
-                words = again or verb
+                is_forgotten = (self.state / "unpacked.json").exists()
+                words = verb if is_forgotten else again or verb
             further = 0 if here - cut else further + 1
             cut |= here
         raise AssertionError("the command was killed every time, and never reached its end")

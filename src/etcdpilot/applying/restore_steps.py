@@ -5,9 +5,10 @@ start. So no record ever says less than has happened.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
@@ -28,6 +29,7 @@ from etcdpilot.applying.old_members import (
     require_silence,
     with_old_data,
 )
+from etcdpilot.applying.restored_auth import require_enabled, write_with_auth
 from etcdpilot.applying.services import leaders, start, stop_leader_last
 from etcdpilot.applying.users import record_restored_logins
 from etcdpilot.applying.v2_data import keep_v2_keys
@@ -97,10 +99,24 @@ async def prepare_data(step: PrepareData, context: StepContext) -> None:
     The members still run, and keep running if this fails.
     """
     restore = recorded_restore(context)
-    async with adapted_to_restore_tool(restore, context) as for_tool:
+    async with (
+        with_auth_of_file(restore, context) as with_auth,
+        adapted_to_restore_tool(with_auth, context) as for_tool,
+    ):
         await gather_all(
             *(prepare_on(name, for_tool, restore.mark, context) for name in step.members)
         )
+
+
+@asynccontextmanager
+async def with_auth_of_file(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
+    """Yield the restore with a snapshot that has the users and roles of the cluster file."""
+    if restore.auth is None or not restore.auth.changes:
+        yield restore
+        return
+    write = partial(write_with_auth, auth=restore.auth)
+    async with rewritten(restore, "with-auth.snapshot", write, context) as changed:
+        yield changed
 
 
 @asynccontextmanager
@@ -113,16 +129,24 @@ async def adapted_to_restore_tool(restore: Restore, context: StepContext) -> Asy
     if not restore.bump or can_bump(context.wanted.version):
         yield restore
         return
-    copy = (recovery_folder(context.state) / "raised.snapshot").absolute()
+    write = partial(write_raised, revision=restore.first_revision)
+    async with rewritten(restore, "raised.snapshot", write, context) as raised:
+        yield replace(raised, bump=0)
+
+
+@asynccontextmanager
+async def rewritten(
+    restore: Restore, name: str, write: Callable[[Path, Path], None], context: StepContext
+) -> AsyncIterator[Restore]:
+    """Yield the restore with a temporary snapshot, which `write` makes from its own."""
+    copy = (recovery_folder(context.state) / name).absolute()
     try:
         with writing(copy):
-            await asyncio.to_thread(
-                write_raised, Path(restore.source.path), copy, restore.first_revision
-            )
+            await asyncio.to_thread(write, Path(restore.source.path), copy)
         source = replace(
             restore.source, path=str(copy), size=copy.stat().st_size, has_checksum=True
         )
-        yield replace(restore, source=source, bump=0)
+        yield replace(restore, source=source)
     finally:
         copy.unlink(missing_ok=True)
 
@@ -314,6 +338,8 @@ async def start_restored(step: StartMembers, context: StepContext) -> None:
     require_none_returned(with_old_data(hosts, restore, context))
     await require_silence(restore, context)
     await require_no_newer_writes(hosts, restore, context)
+    if restore.auth is not None and context.connection.lacks_password:
+        await context.reconnect()  # root's first password may be that of this restore
     note_restore(context.state, restore.with_logs(None).moved_on())
     try:
         await start(step, context, hosts)
@@ -352,8 +378,9 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> None:
     written = WrittenCluster(restore.cluster_id, restore.first_revision)
     for name in step.members:
         written.require_shown(name, statuses.get(name))
-    if restore.source.auth_enabled:
-        await record_restored_logins(context, is_recovery=restore.verb != "restore")
+    if restore.ends_with_auth:
+        await require_enabled(restore, context)
+        await record_restored_logins(context, are_as_in_file=restore.auth is not None)
     context.is_proven = True
     if step.is_last:
         complete(restore, context)

@@ -37,7 +37,6 @@ from etcdpilot.model.steps.user_steps import (
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.state.clients import forget_clients, issued_clients
-from etcdpilot.state.records import LOGINS
 from etcdpilot.state.users import (
     NO_PASSWORD,
     digest_of,
@@ -199,22 +198,21 @@ async def accepts(user: str, password: str, auth: Auth) -> bool:
     return True
 
 
-async def record_restored_logins(context: StepContext, *, is_recovery: bool) -> None:
+async def record_restored_logins(context: StepContext, *, are_as_in_file: bool) -> None:
     """Record the logins that the restored cluster has as its cluster file asks.
 
-    The others stay due for `apply`. A recovery has the users that the old cluster had at its end.
+    The others stay due for `apply`. If the users `are_as_in_file`, those with a certificate have
+    no password, which not every release of etcd can show.
     """
     wanted, state = context.wanted, context.state
     if wanted.auth is None:
         return
-    before = state.read(LOGINS).digests
-    had_none = [digest_of(each.cluster_id, NO_PASSWORD) for each in state.former()[-1:]]
     for user in (operator_user(wanted.encrypted), *wanted.auth.users):
         password = usable_password(state, user)
         if password is None:
             continue
-        still_has_none = is_recovery and not password and before.get(user.name) in had_none
-        if still_has_none or await has_password(user.name, password, auth_of(context)):
+        has_none = are_as_in_file and password == NO_PASSWORD
+        if has_none or await has_password(user.name, password, auth_of(context)):
             note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
 
 

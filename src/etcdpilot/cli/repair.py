@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.recovery.restores import DETAILS, LOST
+from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.options import TOOLS_IMAGE
 from etcdpilot.model.code_names import OPTION_NOT_HONOURED
@@ -48,6 +48,7 @@ def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | N
 @flag("--delete-history", help="Allow compacting all old revisions.")
 @flag("--new-ca", help="Allow a new CA. Clients then need new certificates.")
 @flag("--reset-password", help="Allow a new password for root.")
+@WITHOUT_AUTH
 @flag("--finish-change", help="Allow finishing a change of TLS.")
 @click.option(
     "--backup",

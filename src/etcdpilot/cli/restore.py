@@ -5,7 +5,13 @@ import click
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.recovery.backup_stores import store_option, with_keys
 from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment, revision_option
-from etcdpilot.console.recovery.restores import CONFIRMED, DETAILS, KEEP_REVISIONS, LOST
+from etcdpilot.console.recovery.restores import (
+    CONFIRMED,
+    DETAILS,
+    KEEP_REVISIONS,
+    LOST,
+    WITHOUT_AUTH,
+)
 from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY
 from etcdpilot.console.selecting.completion import complete_backups
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
@@ -42,6 +48,7 @@ from etcdpilot.model.moments import PastMoment
 @flag("--without-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
 @flag("--of-another-cluster", "of_another", help="Accept a snapshot of another cluster.")
 @KEEP_REVISIONS
+@WITHOUT_AUTH
 @DETAILS
 @CONFIRMED
 @MEANT
@@ -63,6 +70,7 @@ def restore(
     without_checksum: bool,
     of_another: bool,
     keep_revisions: bool,
+    without_auth: bool,
     details: bool,
     meant: str | None,
 ) -> None:
@@ -74,7 +82,8 @@ def restore(
     directory, whose WAL is applied. If the hosts and the state are lost, the state comes from the
     store too.
 
-    Without FILE or a moment, an interrupted restore continues. To bring back only some keys, see
+    Without FILE or a moment, a restore that was interrupted after its first stop continues.
+    To bring back only some keys, see
     `kv undo`.
     """
     from etcdpilot.console.restore_run import RestoreRun
@@ -96,6 +105,7 @@ def restore(
         store=None if into else url,
         without_state=without_state or of_another or bool(into),
         with_former_cas=with_former_cas,
+        without_auth=without_auth,
     )
     restore_run = RestoreRun(
         call,

@@ -13,7 +13,7 @@ import click
 from etcdpilot.console.advice import repeat_only_options, say, selection
 from etcdpilot.console.groups import SPARES_KUBERNETES, flag, run_in_place
 from etcdpilot.console.habits import ShortName
-from etcdpilot.console.recovery.restores import DETAILS, LOST
+from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
@@ -42,6 +42,7 @@ MISSING_KEYS = (
 @flag("--yes", help="Do not ask. This needs NAME, and accepts the loss of all writes since.")
 @DETAILS
 @LOST
+@WITHOUT_AUTH
 @click.option("--data-dir", type=FOLDER, help="Go back in a stopped member's data directory.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @flag("--accept-data-loss", hidden=True)

@@ -60,6 +60,7 @@ PURPOSES = {
 Option = tuple[Word, ...]  # of `repair`: its name, and its value unless it is a flag
 ACCEPT_LOSS: Option = ("--accept-data-loss",)
 ACCEPT_GUESS: Option = ("--accept-guess",)
+WITHOUT_AUTH: Option = ("--without-auth",)
 REBUILD: Option = ("--rebuild",)
 NEW_HOST: Option = ("--new-host", Placeholder("HOST"))
 MENDING_MOVE = Move(Cure.MEND)

@@ -37,7 +37,9 @@ def test_a_restore_that_is_killed_in_every_step_is_finished_from_another_laptop(
     cluster.run("backup", "save")
     cluster.run("kv", "put", "color", "red")
     cluster.kill_at("after:1+2", "restore", "latest", *CONFIRMED)
-    for _ in range(8):
+    for _ in range(2):  # until it has stopped the members, a restore needs its backup
+        cluster.kill_at("after:4", "restore", "latest", *CONFIRMED)
+    for _ in range(6):
         cluster.kill_at("after:4", "restore", *CONFIRMED)
     fresh = cluster.fresh_laptop()
     with cluster.client():  # the restored cluster runs, and only its check is left

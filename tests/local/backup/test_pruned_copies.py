@@ -73,7 +73,7 @@ def test_an_unfinished_restore_keeps_its_source_and_lets_other_copies_go(cluster
     cluster.run_and_kill("before:2", "restore", f"etcd-0:{source}", "--yes")
     holds = {each["path"]: each["held_by"] for each in pruned(cluster, "--yes")}
     assert holds == {str(source): "restore", str(other): None}
-    cluster.run_slow_command("restore", "--yes")
+    cluster.run_slow_command("restore", f"etcd-0:{source}", "--yes")
 
 
 def test_a_member_on_deleted_files_does_not_stand_in_for_a_copy(cluster):

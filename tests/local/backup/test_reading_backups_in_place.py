@@ -59,7 +59,7 @@ async def test_a_backup_that_is_needed_is_not_pruned(cluster):
     name = f"dev/{found.path.stem}"
     assert cluster.run_and_kill("before:1", "restore", name, "--yes").code == KILLED
     save_and_prune()
-    cluster.run("restore", "--yes")
+    cluster.run("restore", name, "--yes")
     assert cluster.run("ctl", "--", "get", "another").out == ""
     save_and_prune()
     assert not found.path.exists()

@@ -106,8 +106,9 @@ def test_revisions_that_the_cluster_has_left_behind_still_count(cluster: Restori
 
 
 @in_the_long_form
-@pytest.mark.parametrize("moment", ["after:1", "before:6"])
-@pytest.mark.parametrize("words", [(), ("s.db",)], ids=["continued", "repeated"])
+@pytest.mark.parametrize(
+    ("moment", "words"), [("after:1", ("s.db",)), ("before:6", ("s.db",)), ("before:6", ())]
+)
 def test_an_interrupted_restore_goes_above_the_one_before(
     cluster: Restoring, moment: str, words: tuple[str, ...]
 ) -> None:

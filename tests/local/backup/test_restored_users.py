@@ -1,9 +1,10 @@
-"""A backup brings its own users, and whether authentication is enabled."""
+"""A restored cluster has the users of its cluster file, and otherwise those of the backup."""
 
 from __future__ import annotations
 
 import pytest
 
+from lab.support.etcd_versions import usual_line
 from lab.support.local.changing import Cluster
 
 pytestmark = pytest.mark.local
@@ -31,33 +32,52 @@ def auth_findings(cluster):
     return [each for each in found if each["rule"] == "AUTH-005"]
 
 
-def restore_and_follow_the_advice(cluster, *expected):
-    before, _, after = words(cluster.run("restore", "latest", "--yes")).partition("is restored")
-    [finding] = auth_findings(cluster)
-    for sentence in expected:
-        assert sentence in before and sentence in after and sentence in finding["why"]
-    assert finding["severity"] == "error"
-    command = finding["commands"][0]["argv"][1:]
-    cluster.run(*command, *(["--yes"] if "apply" in command else []))
-    assert not auth_findings(cluster)
+def reads(cluster, login, key):
+    return cluster.run("ctl", "--", "--user", login, "get", key, code=None).code == 0
 
 
-def test_a_restore_says_that_it_disables_or_enables_authentication(cluster):
+@pytest.mark.parametrize("etcd", usual_line(0), ids=str)
+def test_a_restore_ends_with_the_auth_of_the_applied_file(tmp_path, etcd):
+    cluster = Cluster.at(tmp_path).begin_with(1, "--etcd-dir", str(etcd.directory))
+    try:
+        plain = cluster.file.read_text()
+        cluster.run("backup", "save", "open.db")
+        cluster.file.write_text(plain + AUTH.replace("[orders]}", "[orders], login: password}"))
+        cluster.run("apply", "--yes")
+        cluster.run("backup", "save", "closed.db")
+        password = cluster.state / "passwords" / "shop"
+        revoked = "shop:" + password.read_text().strip()
+        cluster.run("apply", "--yes", "--new-password", "shop")
+        login = "shop:" + password.read_text().strip()
+
+        for backup, difference in (
+            ("open.db", "Missing: the users"),
+            ("closed.db", "password: shop"),
+        ):
+            assert difference in words(cluster.run("restore", backup, "--yes"))
+            assert reads(cluster, login, "/orders/1") and not reads(cluster, login, "kept")
+            assert not reads(cluster, revoked, "/orders/1")
+            assert cluster.run("plan", "--exit-code", code=None).code == 0, "no login is due"
+    finally:
+        cluster.destroy()
+
+
+def test_a_restore_says_that_it_enables_authentication_that_the_file_lacks(cluster):
     plain = cluster.file.read_text()
-    cluster.run("backup", "save")
     cluster.file.write_text(plain + AUTH)
     cluster.run("apply", "--yes")
-    restore_and_follow_the_advice(cluster, "Authentication is disabled", "Missing: the user shop")
-
     cluster.run("backup", "save")
-    assert "not as in the cluster file" not in words(cluster.run("restore", "latest", "--yes"))
-    assert not auth_findings(cluster)
-    assert cluster.run("plan", "--exit-code", code=None).code == 0, "no login is set again"
-
     cluster.edit("enabled: true", "enabled: false")
     cluster.run("apply", "--yes")
     cluster.file.write_text(plain)
-    restore_and_follow_the_advice(cluster, "Authentication is enabled")
+    cluster.run("apply", "--yes")
+
+    before, _, after = words(cluster.run("restore", "latest", "--yes")).partition("is restored")
+
+    [finding] = auth_findings(cluster)
+    assert all("Authentication is enabled" in each for each in (before, after, finding["why"]))
+    cluster.run(*finding["commands"][0]["argv"][1:])
+    assert not auth_findings(cluster)
 
 
 def test_passwords_are_set_before_the_first_member_changes_to_http(cluster):

@@ -155,10 +155,7 @@ def test_an_interrupted_restore_has_no_consent_for_later_writes(cluster, still_r
         cluster.kill(name)
     question = cluster.run("repair", "--yes", code=3).err
     assert "--accept-data-loss" in question
-    for name in ("etcd-0", *LOST) if still_runs else ():
-        cluster.kill(name)
-    cluster.run(*re.search(r"etcdpilot (recover data .*)", question)[1].split())
-    cluster.run(*re.search(r"etcdpilot (restore .*)", question)[1].split(), "--yes")
+    cluster.run(*re.search(r"etcdpilot (restore --cancel)", question)[1].split(), "--yes")
     assert value_at(cluster, 0, "later") == b"write"
 
 

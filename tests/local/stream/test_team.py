@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -35,12 +36,13 @@ def test_a_machine_without_the_snapshot_continues_with_the_same_revision(
     with cluster.recorder():
         cluster.record("wanted")
         until(lambda: cluster.read("--at", "0s") == "wanted", PATIENCE)
-        assert cluster.run_and_kill("before:2", *words).code == KILLED
-        cluster.record("later")
+    assert cluster.run_and_kill("before:4", *words).code == KILLED
+    for unpacked in cluster.state.glob("members/*/data.restoring"):
+        shutil.rmtree(unpacked)
     assert unfinished(StateFolder(cluster.state))
     fetched = cluster.state / "restoring.db"
     elsewhere = fetched.rename(cluster.path / "elsewhere.db")
-    cluster.run(*words)
+    assert "Continuing the interrupted restore" in cluster.run(*words).err
     elsewhere.rename(fetched)
     assert cluster.read() == "wanted" and not fetched.exists()
 

@@ -66,7 +66,8 @@ def with_other_auth(known, snapshot):
 
     `known` has those of all snapshots that the members have written.
     """
-    with opened(snapshot) as database:
+    start = snapshot.index(struct.pack("<I", bbolt.MAGIC)) - bbolt.PAGE.size  # of an upload too
+    with opened(snapshot[start:]) as database:
         tables, history = read_tables(database), tuple(database.table(b"key").items())
         records = {name.decode(): each for name, each in database.table(b"authUsers").items()}
     users = {}

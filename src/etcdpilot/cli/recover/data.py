@@ -77,6 +77,7 @@ def data(
     member: str | None,
     accept_data_loss: bool,
     keep_revisions: bool,
+    without_auth: bool,
     meant: str | None,
 ) -> None:
     """Salvage damaged data, using its intact pages and its WAL. Shows what is damaged, which keys
@@ -95,7 +96,12 @@ def data(
         "--key-list": keys,
         "--committed-only": committed_only,
     }
-    of_cluster = {"--lost": lost, "--member": member, "--keep-revisions": keep_revisions}
+    of_cluster = {
+        "--lost": lost,
+        "--member": member,
+        "--keep-revisions": keep_revisions,
+        "--without-auth": without_auth,
+    }
     if path is None:
         from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
@@ -105,7 +111,9 @@ def data(
                 remedy=Remedy("To recover the whole cluster:", Command("repair")),
             )
         refuse_options(of_file, "needs PATH, the data to read")
-        options = RestoreOptions(RECOVER_DATA, lost, keep_revisions, accept_data_loss)
+        options = RestoreOptions(
+            RECOVER_DATA, lost, keep_revisions, accept_data_loss, without_auth=without_auth
+        )
         recover_cluster(call, options, member, meant, base)
         return
     from etcdpilot.console.recovery.salvage import salvaged_file_document, salvaged_file_text

@@ -18,6 +18,7 @@ from etcdpilot.console.recovery.restores import (
     CONFIRMED,
     KEEP_REVISIONS,
     LOST,
+    WITHOUT_AUTH,
     confirm_restore,
     print_ending,
 )
@@ -51,7 +52,9 @@ COLUMNS = (
     "note",
 )
 SALVAGE_COLUMNS = ("raft index", "certain keys", "doubtful")
-RECOVERY = together(LOST, MEMBER, ACCEPT_DATA_LOSS, KEEP_REVISIONS, CONFIRMED, MEANT, with_keys)
+RECOVERY = together(
+    LOST, MEMBER, ACCEPT_DATA_LOSS, KEEP_REVISIONS, WITHOUT_AUTH, CONFIRMED, MEANT, with_keys
+)
 
 
 def recover_cluster(

@@ -48,6 +48,7 @@ KEEP_REVISIONS = flag(
     "--keep-revisions",
     help="Keep the revision of the data. Without this option it is raised, so that watches notice the change.",
 )
+WITHOUT_AUTH = flag("--without-auth", help="Allow data that turns authentication off.")
 DETAILS = flag("--details", help="Print each step, and all tables in full.")
 CONFIRMED = flag(
     "--yes", help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean."
@@ -233,20 +234,15 @@ def kubernetes_text(wanted: ClusterSpec, restore: Restore) -> tuple[Advice, ...]
 
 
 def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
-    """Say what a restore means for logins, and where its users differ from the cluster file."""
-    source = restore.source
+    """Say what a restore means for logins, and which of them it could not set."""
     tokens = "Restart clients that log in with a password: calls with a token from before the restore can hang."
-    lines: list[Advice] = [tokens] if source.auth_enabled else []
-    if differences := source.differences_from(wanted.auth):
+    lines: list[Advice] = [tokens] if restore.ends_with_auth else []
+    if restore.auth is not None:
+        lines.append(restore.auth.about_unset)
+    elif differences := restore.auth_differences(wanted.auth):
         lines += [
             "! Authentication does not match the cluster file:",
             *(f"  {clean(each)}" for each in differences.sentences),
             differences.remedy,
         ]
-    elif source.auth_enabled and wanted.auth is not None and restore.verb == "restore":
-        lines += [
-            Remedy(
-                "The passwords are those of the backup. To set the present ones:", Command("apply")
-            )
-        ]
-    return Remedy(*lines)
+    return Remedy(*(line for line in lines if line))

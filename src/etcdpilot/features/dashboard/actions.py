@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, fields, replace
 from typing import TYPE_CHECKING
@@ -11,9 +11,13 @@ from urllib.parse import urlencode
 from etcdpilot.console.selecting.endpoints import ExternalCluster, if_managed
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.next_step import RESTORES
+from etcdpilot.model.reports.way_back import can_be_cancelled
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.change.interface import Goal
 from etcdpilot.workflows.commands.table import open_change
 
@@ -53,6 +57,11 @@ class DashboardAction:
         return self.do in ("restore", "remove", "replace")
 
     @property
+    def has_sequel(self) -> bool:
+        """Whether its approval covers a second plan, as the command's one question does."""
+        return self.do == "cancel-restore"
+
+    @property
     def query(self) -> str:
         return urlencode({name: value for name, value in asdict(self).items() if value})
 
@@ -67,8 +76,6 @@ class DashboardAction:
     def command(self) -> Command:
         """The command that does the same."""
         match self.do:
-            case "start":
-                return Command("up")
             case "add":
                 return Command("member add {} {}", self.member, [self.host] if self.host else [])
             case "replace":
@@ -86,16 +93,15 @@ class DashboardAction:
                 return defrag.plus("--all") if self.names else defrag
             case "upgrade":
                 return Command("upgrade {}", self.version).option("--etcd-dir", self.directory)
-            case "renew":
-                return Command("pki renew")
             case "rotate-ca":
                 return Command("pki rotate-ca --until {}", self.phase)
             case "restore":
                 return Command("restore {}", [self.backup] if self.backup else [])
             case _:
-                return Command("apply")
+                return Command.recorded(WITHOUT_FIELDS.get(self.do, "apply"))
 
 
+WITHOUT_FIELDS = {"start": "up", "renew": "pki renew", "cancel-restore": "restore --cancel"}
 # Words for people, and the field that completes them.
 TITLES = {
     "apply": ("Make the cluster match its file", ""),
@@ -108,9 +114,13 @@ TITLES = {
     "defrag": ("Defragment", "member"),
     "upgrade": ("Upgrade to", "version"),
     "restore": ("Restore", "backup"),
+    "cancel-restore": ("Cancel the restore, and start the old members", ""),
     "renew": ("Renew the certificates", ""),
     "rotate-ca": ("Rotate the CAs, up to and including phase", "phase"),
 }
+
+
+CANCEL_RESTORE = DashboardAction("cancel-restore")
 
 
 def read_action(given: Mapping[str, object]) -> DashboardAction:
@@ -133,6 +143,8 @@ def action_of(command: Command) -> DashboardAction | None:
             return DashboardAction(command.verb.removeprefix("member "), name)
         case ("up", ()):
             return DashboardAction("start")
+        case ("restore", ("--cancel", *_)):
+            return CANCEL_RESTORE
         case ("restart" | "defrag" | "restore", _):
             return DashboardAction(command.verb)
         case ("upgrade", (str(version), *_)):
@@ -144,11 +156,29 @@ def action_of(command: Command) -> DashboardAction | None:
     return None
 
 
-def suggested_action(remedy: Advice) -> DashboardAction | None:
-    """That of the first command in a remedy that has one. Commands that the user must complete,
-    such as `member add NAME HOST`, have none."""
+def suggested_actions(remedy: Advice) -> list[DashboardAction]:
+    """That of the first command in a remedy that has one, and the cancellation of a restore if it
+    offers that too. Commands that the user must complete, such as `member add NAME HOST`, have
+    none."""
     complete = (each for each in Remedy(remedy).commands if not each.placeholders)
-    return next(filter(None, map(action_of, complete)), None)
+    found = list(filter(None, map(action_of, complete)))
+    return [each for each in dict.fromkeys(found) if each in (found[0], CANCEL_RESTORE)]
+
+
+def ways_on(run: RecordedRun, state: StateFolder) -> Iterator[tuple[str, DashboardAction]]:
+    """Yield what can follow a run that did not succeed, each with the words of its button.
+
+    A restore can be continued or cancelled only while it is open.
+    """
+    action = continuation(run)
+    if Command.recorded(run.command).verb in RESTORES:
+        restore = unfinished(state)
+        if restore is None:
+            return
+        if can_be_cancelled(restore) and action != CANCEL_RESTORE:
+            yield "Cancel the restore: show the plan", CANCEL_RESTORE
+    if action is not None:
+        yield "Continue: show the plan", action
 
 
 def continuation(run: RecordedRun) -> DashboardAction | None:
@@ -229,6 +259,8 @@ def single_stage(action: DashboardAction, cluster: WatchedCluster) -> Change | N
 
 def as_one_plan(change: Change, action: DashboardAction) -> Change:
     """Limit a change to its first plan, because a page approves only that one."""
+    if action.has_sequel:
+        return change
     if action.do == "start":
         return replace(change, goal=Goal.KEEP_HEALTHY)
     if action.do in ("restart", "defrag", "move-leader", "rotate-ca"):

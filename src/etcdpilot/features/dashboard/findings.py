@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks
-from etcdpilot.features.dashboard.actions import WITHOUT_HOSTS, suggested_action
+from etcdpilot.features.dashboard.actions import CANCEL_RESTORE, WITHOUT_HOSTS, suggested_actions
 from etcdpilot.features.dashboard.health import title_of
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import hash_of, member_address, plan_address
@@ -140,10 +140,12 @@ def explanation_view(findings: Sequence[Finding], cluster: WatchedCluster) -> Ht
 
 
 def plan_button(remedy: Advice, cluster: WatchedCluster) -> Html | None:
-    """A link to the plan of what a remedy suggests first."""
-    action = suggested_action(remedy)
-    if action is None or not (cluster.is_managed or action.do in WITHOUT_HOSTS):
-        return None
-    return button(
-        "Show the plan", plan_address(cluster, action), spoken=f"Show the plan: {action.title}"
-    )
+    """A link to the plan of what a remedy suggests first, and one to cancel a restore."""
+    links = []
+    for action in suggested_actions(remedy):
+        address = plan_address(cluster, action)
+        if action == CANCEL_RESTORE:
+            links.append(button("Cancel the restore: show the plan", address))
+        elif cluster.is_managed or action.do in WITHOUT_HOSTS:
+            links.append(button("Show the plan", address, spoken=f"Show the plan: {action.title}"))
+    return joined(links) if links else None

@@ -56,6 +56,7 @@ class Approving:
 
     approved: str
     removes: tuple[str, ...] = ()  # members that the user wants to remove
+    has_sequel: bool = False  # the plans of later stages need no approval
     begun: asyncio.Event = field(default_factory=asyncio.Event)
     unhealthy: ClusterFailed | None = None  # what the change has left
     ways_back: list[WayBack] = field(default_factory=list)
@@ -63,7 +64,8 @@ class Approving:
     def show_plan(self, plan: Plan) -> None: ...
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        if digest(plan) != self.approved:
+        is_sequel = self.has_sequel and self.begun.is_set()
+        if not is_sequel and digest(plan) != self.approved:
             raise StalePlanError(
                 "The cluster has changed since this plan was approved, so other steps are needed.",
                 remedy="Check the new plan, and approve it.",
@@ -138,7 +140,7 @@ class Planner:
         proposal = self.proposals.setdefault(action, PlanForAction(action))
         if proposal.approving is not None:
             return self.run_of(proposal.approving)
-        dialog = proposal.approving = Approving(approved, action.removes)
+        dialog = proposal.approving = Approving(approved, action.removes, action.has_sequel)
         task = self._in_background(self._carry_out(proposal, dialog))
         proposal.making = proposal.making or task  # none was made since the dashboard started
         begun = asyncio.create_task(dialog.begun.wait())

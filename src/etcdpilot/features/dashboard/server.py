@@ -27,7 +27,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 from etcdpilot.console.documents import dump
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.access import SESSION_SECONDS, Logins, refusal
-from etcdpilot.features.dashboard.actions import read_action
+from etcdpilot.features.dashboard.actions import CANCEL_RESTORE, read_action
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.layout import (
     TABS,
@@ -52,7 +52,7 @@ from etcdpilot.features.dashboard.pages.member import member_page
 from etcdpilot.features.dashboard.pages.members import members_page
 from etcdpilot.features.dashboard.pages.overview import clusters_page, overview_page
 from etcdpilot.features.dashboard.pages.plans import proposal_page, run_page
-from etcdpilot.features.dashboard.pages.repair import repair_page, start_or_answer
+from etcdpilot.features.dashboard.pages.repair import decline_question, repair_page, start_or_answer
 from etcdpilot.features.dashboard.pages.space import space_page
 from etcdpilot.features.dashboard.pages.timeline import history_document, plans_page, timeline_page
 from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
@@ -368,6 +368,8 @@ class Dashboard:
                 why="The name that was typed is not the name of this cluster.",
                 code="REF-001",
             )
+        if action == CANCEL_RESTORE:  # a repair may still ask whether to finish that restore
+            decline_question(cluster)
         run = await self.planners[cluster.slug].approve(action, str(form.get("approve", "")))
         return address(cluster, f"plans/{run}") if run else plan_address(cluster, action)
 

@@ -331,7 +331,8 @@ async def plan_or_carry_out(
 
 def options_of(request: OperatorRequest) -> RestoreOptions:
     keeps, accepts = map(request.has, ("--keep-revisions", "--accept-data-loss"))
-    return RestoreOptions(request.verb, request.values("--lost"), keeps, accepts)
+    options = RestoreOptions(request.verb, request.values("--lost"), keeps, accepts)
+    return replace(options, without_auth=request.has("--without-auth"))
 
 
 async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:

@@ -16,8 +16,22 @@ REPLACE, NOSPACE = "member replace", "recover nospace"
 ACCEPT_LOSS, END_OLD_CLUSTER = "repair --accept-data-loss", "backup prune --old-cluster-ended"
 AT, REVISION = "--at", "--revision"
 OPTIONS: dict[str, tuple[str, ...]] = {
-    RESTORE: (AT, REVISION, "--ignore-hash", "--lost", "--keep-revisions", "--of-another-cluster"),
-    RECOVER_QUORUM: ("--lost", "--member", "--keep-revisions", "--accept-data-loss"),
+    RESTORE: (
+        AT,
+        REVISION,
+        "--ignore-hash",
+        "--lost",
+        "--keep-revisions",
+        "--of-another-cluster",
+        "--without-auth",
+    ),
+    RECOVER_QUORUM: (
+        "--lost",
+        "--member",
+        "--keep-revisions",
+        "--accept-data-loss",
+        "--without-auth",
+    ),
     DESTROY: ("--lost",),
     REPLACE: (),
     NOSPACE: (),

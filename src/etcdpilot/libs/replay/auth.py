@@ -221,6 +221,21 @@ def password_hash(request: Parsed) -> bytes:
     """Before 3.5, the WAL has the password itself, and each member hashes it."""
     if request.hashed or not request.password:
         return base64.b64decode(request.hashed, validate=True)
+    return hash_password(request.password)
+
+
+def hash_password(password: bytes, cost: int = BCRYPT_COST) -> bytes:
+    """Return a hash of a password, as etcd stores it."""
     import bcrypt
 
-    return bcrypt.hashpw(request.password[:BCRYPT_LONGEST], bcrypt.gensalt(BCRYPT_COST, b"2a"))
+    return bcrypt.hashpw(password[:BCRYPT_LONGEST], bcrypt.gensalt(cost, b"2a"))
+
+
+def is_hash_of(password: bytes, stored: bytes) -> bool:
+    """Tell whether etcd would accept this password for a user with the `stored` hash."""
+    import bcrypt
+
+    try:
+        return bcrypt.checkpw(password[:BCRYPT_LONGEST], stored)
+    except ValueError:  # the user has no password, or its record is damaged
+        return False

@@ -44,8 +44,8 @@ def finished_tables(
     if auth.is_enabled and not auth.has_user(ROOT):
         auth.switch(on=False)  # nobody could add users, or turn it off
         notes.append(
-            "Authentication was on, but the user root is lost. It is OFF in the result: "
-            "add root and enable it again before clients can connect."
+            "Authentication was on, but the user root is lost. It is OFF in the salvaged data. "
+            "A restore with a cluster file that has `auth` enables it again before any member starts."
         )
     if missing := [x for x in history.leases_in_use() if lease_key(x) not in tables[LEASES]]:
         for each in missing:

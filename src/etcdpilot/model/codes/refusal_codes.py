@@ -320,6 +320,12 @@ REFUSALS: dict[str, Explanation] = {
         "It could not be completed.",
         "Start the member first: `etcdpilot member start NAME`",
     ),
+    "REF-061": Explanation(
+        "The restored data would turn authentication off",
+        "Authentication is enabled now but not in that data, and no cluster file has the users.",
+        "Every client that can connect could read and write all keys.",
+        "Use other data, or pass `--without-auth` and enable authentication again afterwards.",
+    ),
     # Keys and measurements
     "REF-050": Explanation(
         "The dashboard is read-only",

@@ -67,6 +67,7 @@ class DataCopy:
     is_damaged: bool = False
     is_detached: bool = False  # its member runs on other files: they were deleted or moved
     has_no_write: bool = False
+    has_auth: bool = False  # its files show that authentication is enabled
     is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
     time: datetime | None = None  # when it was saved, set aside, or last written
     size: int | None = None  # in bytes
@@ -108,6 +109,7 @@ class DataCopy:
             highest_revision=data.revision and data.revision + max(0, data.log.last - data.applied),
             is_damaged=bool(data.damage),
             has_no_write=data.has_no_write,
+            has_auth=data.has_auth,
         )
 
     def kept_at(self, place: KeptPlace) -> DataCopy:

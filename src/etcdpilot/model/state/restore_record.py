@@ -21,6 +21,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.state.old_logs import OldLogs
+from etcdpilot.model.state.restored_auth import RestoredAuth
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have the v2 keys."
@@ -109,15 +110,6 @@ class RestoreSource:
     moment: PastMoment | None = None  # it was rebuilt for this one, so `name` is that of no backup
     unchecked: str = ""  # a sentence about the data that no checksum and no other copy confirms
 
-    def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
-        """Return how the snapshot's users and roles differ from `wanted`, or None if unknown.
-
-        Passwords are not compared, because a snapshot has only their hashes.
-        """
-        if self.auth is None:
-            return None
-        return auth_differences(wanted, self.auth, was_enabled=self.auth_was_enabled)
-
     def revision_after(self, bump: int) -> int:
         """Return the first revision of a cluster that is restored with this revision bump."""
         if not bump:
@@ -157,6 +149,21 @@ class Restore:
     last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
     replaced: ReplacedCluster | None = None  # from the first stop until the start
     uncompared: tuple[str, ...] = ()  # members whose keys could not be compared with the snapshot
+    auth: RestoredAuth | None = None  # None: the cluster file has none, so that of `source` stays
+
+    @property
+    def ends_with_auth(self) -> bool:
+        """Tell whether the restored cluster has authentication enabled."""
+        return self.source.auth_enabled if self.auth is None else self.auth.enabled
+
+    def auth_differences(self, wanted: AuthSpec | None) -> AuthDifferences | None:
+        """Return how the restored authentication differs from what is expected, or None.
+
+        It does only if the cluster file has no `auth`, or an earlier release began the restore.
+        """
+        if self.auth is not None or self.source.auth is None:
+            return None
+        return auth_differences(wanted, self.source.auth, was_enabled=self.source.auth_was_enabled)
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -192,9 +199,10 @@ class Restore:
     def moved_on(self, *, done: bool = False) -> Restore:
         """Return this restore marked as started, and perhaps as done.
 
-        It can then no longer be cancelled.
+        It can then no longer be cancelled, and unpacks nothing again.
         """
-        return replace(self, started=True, done=done, replaced=None)
+        auth = None if self.auth is None else replace(self.auth, hashes=())
+        return replace(self, started=True, done=done, replaced=None, auth=auth)
 
 
 @dataclass(frozen=True, slots=True)

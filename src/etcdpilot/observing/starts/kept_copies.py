@@ -201,9 +201,9 @@ async def described(
     result = await in_pieces(run, partial(read_revision, files))
     if not isinstance(result, Known):
         return replace(copy, problem=result.why)
-    revision, is_exact, of_auth, last_request = result.value
+    revision, is_exact, of_auth, has_auth, last_request = result.value
     copy = replace(copy, revision=revision, is_estimate=not is_exact, auth_revision=of_auth)
-    return replace(copy, last_request=last_request)
+    return replace(copy, has_auth=has_auth, last_request=last_request)
 
 
 def read_revision(files: KeptFiles, read: ReadPiece) -> RevisionInFiles:

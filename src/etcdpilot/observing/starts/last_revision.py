@@ -28,6 +28,7 @@ class RevisionInFiles(NamedTuple):
     number: int
     is_exact: bool
     of_auth: int = 1  # grows with each change of users and roles
+    has_auth: bool = False  # authentication is enabled
     last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
 
 
@@ -84,7 +85,11 @@ def last_revision(
     revisions, applied = read_revisions(database), read_progress(database).consistent_index
     entries = entries_after(applied, logs, read)
     if not entries or entries[-1].number != applied + len(entries):
-        return RevisionInFiles(revisions.current, not entries, read_tables(database).auth_revision)
+        tables = read_tables(database)
+        is_exact = not entries
+        return RevisionInFiles(
+            revisions.current, is_exact, tables.auth_revision, tables.auth_enabled
+        )
     result = replayed(database, entries, RecentKeys(revisions.current))
     if result.is_exact:
         return result
@@ -112,12 +117,14 @@ def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys)
         try:
             outcome = machine.apply(entry)
         except UnknownRequest:
-            return RevisionInFiles(keys.revision, False, machine.auth.revision)
+            return RevisionInFiles(
+                keys.revision, False, machine.auth.revision, machine.auth.is_enabled
+            )
         if outcome is not None:
             is_exact &= not outcome.may_shift
             keys.revision += bool(outcome.changes or outcome.is_partial)
             keys.last.update((each.key, each) for each in outcome.changes)
-    return RevisionInFiles(keys.revision, is_exact, machine.auth.revision)
+    return RevisionInFiles(keys.revision, is_exact, machine.auth.revision, machine.auth.is_enabled)
 
 
 def entries_after(applied: int, logs: Sequence[ListedFile], read: ReadPiece) -> list[RaftEntry]:

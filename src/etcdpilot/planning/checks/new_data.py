@@ -41,6 +41,11 @@ class NewData:
     clients: Programs  # that the user must stop and start
     replaces_auth: bool = False  # the present data has authentication enabled
 
+    @property
+    def turns_auth_off(self) -> bool:
+        """Tell whether clients that are denied now could read and write the new data."""
+        return self.replaces_auth and not self.source.auth_enabled
+
 
 def newer_release(new: NewData) -> Iterator[Refusal]:
     """Refuse a snapshot of a newer minor release. It passes if either release is unknown."""
@@ -101,8 +106,8 @@ def small_quota(new: NewData) -> Iterator[Advice]:
 
 
 def open_to_all(new: NewData) -> Iterator[Advice]:
-    """Warn if the snapshot turns off etcd's authentication."""
-    if new.replaces_auth and not new.source.auth_enabled:
+    """Say that the snapshot turns off etcd's authentication. That also needs --without-auth."""
+    if new.turns_auth_off:
         yield (
             f"Authentication is enabled now, but not in {label_of(new.source.name)}. Afterwards every "
             "client that can connect may read and write all keys, until you enable it again."

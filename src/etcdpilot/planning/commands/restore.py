@@ -179,7 +179,9 @@ def data_exchange_steps(
     # Written before the data is moved. From now on the guard lets no member start with old data.
     if changes := changed_files(unplaced, inputs):
         yield WriteFiles(tuple(changes.items()), because=inputs.because)
-    for name in (*unplaced, *leaving):
+    # The leader's data first: after a kill, `undo` has only the copies that are renamed already.
+    leaders = {name for name, status in observed.etcd.answers.items() if status.is_leader}
+    for name in sorted((*unplaced, *leaving), key=lambda name: name not in leaders):
         if observed.reachable[name].data.has_files:
             yield set_aside(inputs.wanted, name, inputs.because)
     if unplaced:

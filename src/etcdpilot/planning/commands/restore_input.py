@@ -46,8 +46,8 @@ class RestoreInput(PlanningInput):
             without["clients"] = "No old member serves them."
         release = wanted.version.line if wanted.version else None
         other_release = "Or set etcd.version to a release of etcd {}."
-        if source.differences_from(wanted.auth):
-            without["authentication"] = "The differences from the cluster file are listed."
+        if self.restore.auth is not None:
+            without["authentication"] = "The restored cluster gets that of the cluster file."
         new = NewData(source, members, release, other_release, clients, source.auth_was_enabled)
         return check_new_data(new, without)
 

@@ -140,7 +140,7 @@ def login_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     """
     source = inputs.restore.source
     may_log_in = inputs.wanted.encrypted or inputs.recorded.has_root_password
-    if source.auth_enabled and not may_log_in:
+    if inputs.restore.ends_with_auth and not may_log_in:
         yield Refusal(
             f"{source.name} was taken with etcd's auth enabled, but {inputs.wanted.name} has no TLS.",
             "The restored cluster could not be checked: etcdpilot has no certificate or password of root.",

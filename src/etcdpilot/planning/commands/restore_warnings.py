@@ -35,6 +35,9 @@ def restore_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if inputs.begun and source.old_logs is None:
         yield from returned_warnings(inputs)
         yield from old_cluster_warnings(inputs)
+    if inputs.restore.started:  # only its check is left
+        return
+    yield from ca_warnings(inputs)
     yield from auth_warnings(inputs)
     if not any(moved_members(inputs)):  # these have brought their data along
         yield from earlier_host_warnings(inputs.wanted)
@@ -142,26 +145,34 @@ def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
         )
 
 
-def auth_warnings(inputs: RestoreInput) -> Iterator[Advice]:
-    """Warn of new CAs, and that users, roles and passwords will be those of the snapshot.
-
-    A snapshot also says whether authentication is enabled, but it has no CAs.
-    """
-    source = inputs.restore.source
+def ca_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Warn that a cluster which is restored without its state gets new CAs."""
     has_copies = inputs.wanted.backup and inputs.wanted.backup.recovery_key
     if has_copies and not inputs.recorded.formed and any(authority_steps(inputs)):
         yield (
             "The cluster gets new CAs, so every client needs a new certificate. To keep the old CAs, restore from "
             "the store, with the recovery key in --decrypt-with FILE or $ETCDPILOT_PASSPHRASE."
         )
-    if differences := source.differences_from(inputs.wanted.auth):
-        yield Remedy(
-            "After the restore, authentication is as in the backup, not as in the cluster file:",
-            *(f"  {each}" for each in differences.sentences),
-            "You can correct this when the restore is complete. " + differences.remedy,
-        )
-    if source.auth_enabled and inputs.restore.verb == "restore":
-        yield "All users get the passwords back that they had when the backup was taken."
+
+
+def auth_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Say how the snapshot's users differ from the cluster file, whose own the cluster gets.
+
+    If that file has no `auth`, etcdpilot does not know the users, and those of the snapshot stay.
+    """
+    restore, source = inputs.restore, inputs.restore.source
+    if restore.auth is not None:
+        if restore.auth.changes:
+            yield Remedy(
+                f"The cluster starts with `auth` as the cluster file has it, and not as in {label_of(source.name)}:",
+                *(f"  {each}" for each in restore.auth.changes),
+            )
+        if restore.auth.unset:
+            yield restore.auth.about_unset
+    elif source.auth_enabled and not source.auth_was_enabled:
+        yield f"Authentication is enabled in {label_of(source.name)}, so clients without one of its users are refused."
+    elif source.auth_enabled and restore.verb == "restore":
+        yield "The cluster file has no `auth`, so users, roles and passwords are those of the backup again."
 
 
 def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:

@@ -42,7 +42,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, marks_of, note_damage
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, FULLER_BACKUPS
-from etcdpilot.state.restores import unfinished
+from etcdpilot.state.restores import under_way
 from etcdpilot.workflows.backup.backups import is_first_store
 from etcdpilot.workflows.change.applied_retention import note_retention, retention_in_force
 from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
@@ -104,7 +104,7 @@ async def prune(
     `at_once`: large ones wait for no batch."""
     chains, now = chains_in(store, cluster, root), datetime.now(UTC)
     stored, _ = await chains.judged()
-    restore = unfinished(StateFolder(root))
+    restore = under_way(StateFolder(root))
     lineages = {stored.attribution.lineage_of(timeline_of(each)) for each in stored.manifests}
     if lineages and not stored.attribution.is_certain and (len(lineages) > 1 or not every):
         return Pruned((), (), url=store.url, warnings=(UNATTRIBUTED,))

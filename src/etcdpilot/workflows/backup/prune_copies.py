@@ -41,7 +41,7 @@ from etcdpilot.observing.starts.kept_layout import BY_DESTROY, BY_HAND, OF_EARLI
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import ABOUT_STATE, Journal
 from etcdpilot.state.lock import user
-from etcdpilot.state.restores import unfinished
+from etcdpilot.state.restores import under_way
 from etcdpilot.workflows.backup.present_data import (
     PresentSide,
     present_side,
@@ -105,7 +105,7 @@ class CopyPruner:
         return has_path and site is not None and site.may_have(*parts)
 
     async def judged(self, copy: DataCopy, present: PresentSide | None) -> JudgedCopy:
-        restore = unfinished(self.context.state) if self.context else None
+        restore = under_way(self.context.state) if self.context else None
         if restore and self.is_source(copy, restore):
             return JudgedCopy(copy, NOT_READ, Hold.RESTORE)
         try:

@@ -64,6 +64,7 @@ from etcdpilot.workflows.backup.restore_plans import (
     restore_change,
     with_interrupted_options,
 )
+from etcdpilot.workflows.backup.restored_auth import unless_opened
 from etcdpilot.workflows.backup.survivor_evidence import OldCluster
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
@@ -128,7 +129,8 @@ class QuorumRecovery:
         assert context.clearance is not None
         context.clearance = self.narrow_clearance(context.clearance, self.restore)
         if source is not None and self.collector is not None:
-            return replace(plan, loss=self.collector.loss)
+            plan = replace(plan, loss=self.collector.loss)
+            return unless_opened(plan, self.restore, context, is_allowed=self.options.without_auth)
         if self.restore.source.old_logs is None and members_with_former_data(inputs):
             # Old members have returned, perhaps with writes of their own.
             return replace(plan, loss=await loss_by_restore(context, inputs, self.restore, None))

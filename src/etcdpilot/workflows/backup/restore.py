@@ -55,6 +55,7 @@ from etcdpilot.workflows.backup.restore_plans import (
     restore_change,
     with_interrupted_options,
 )
+from etcdpilot.workflows.backup.restored_auth import unless_opened
 from etcdpilot.workflows.change.gate import STORE_SECONDS, evidence_for_plan
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -126,7 +127,8 @@ class SnapshotRestore:
             manifest = self.snapshot.terms.manifest if self.snapshot else None
             self.loss = await loss_by_restore(context, inputs, self.restore, manifest)
         plan = replace(plan, loss=self.loss)
-        if is_switched or self.snapshot is None:
+        plan = unless_opened(plan, self.restore, context, is_allowed=self.options.without_auth)
+        if is_switched or self.snapshot is None or plan.refusals:
             return plan
         return await self.compared_with_store(plan, context, self.snapshot)
 

@@ -33,6 +33,7 @@ from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
 from etcdpilot.state.restores import begun, has_switched, in_preparation, last_restore, unfinished
 from etcdpilot.workflows.backup.restore_edits import RestoreEdits
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
+from etcdpilot.workflows.backup.restored_auth import auth_after_restore
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
 from etcdpilot.workflows.change.room import with_room_to_restore
@@ -53,6 +54,7 @@ class RestoreOptions:
     store: str | None = None  # in place of those of the cluster file
     without_state: bool = False
     with_former_cas: bool = False
+    without_auth: bool = False  # the restored data may turn authentication off
 
 
 def known_cluster_ids(state: StateFolder) -> tuple[str, ...]:
@@ -233,6 +235,7 @@ def new_restore(
     cluster, ids = identity_of(staying_members(context.wanted, lost), token)
     is_elsewhere = not has_same_hosts(context) or bool(interrupted and interrupted.is_elsewhere)
     new = Restore(verb, source, token, cluster, ids, source.bump, lost, is_elsewhere=is_elsewhere)
+    new = replace(new, auth=auth_after_restore(context, source))
     if interrupted is None:
         return new
     return replace(

@@ -236,10 +236,11 @@ def unfinished_work(root: Path) -> UnfinishedWork:
 
 
 def begun_restore(state: StateFolder) -> OpenOperation | None:
-    """Return the open restore or recovery, if it has stopped the old cluster already."""
+    """Return the open restore or recovery, from its first stop until its last check."""
     operation = state.operation(OperationKind.RESTORE)
     if operation is None:
         return None
     from etcdpilot.state.restores import begun
 
-    return operation if begun(state) else None
+    has_started = operation.restore is not None and operation.restore.started
+    return operation if has_started or begun(state) else None

@@ -26,7 +26,7 @@ from etcdpilot.features.dashboard.actions import (
     DashboardAction,
     action_of,
     continuation,
-    suggested_action,
+    suggested_actions,
 )
 from etcdpilot.features.dashboard.changes import status_to_record
 from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -398,9 +398,9 @@ def test_after_an_interrupted_restart_only_the_other_members_are_restarted(tmp_p
 
 
 def test_a_page_offers_no_plan_for_a_command_that_lacks_a_name() -> None:
-    assert suggested_action("Add two members: " + Command("member add NAME HOST")) is None
-    assert suggested_action(Remedy("Replace it:", Command("member replace NAME"))) is None
-    assert suggested_action("Write it: " + Command("apply")) == DashboardAction("apply")
+    assert not suggested_actions("Add two members: " + Command("member add NAME HOST"))
+    assert not suggested_actions(Remedy("Replace it:", Command("member replace NAME")))
+    assert suggested_actions("Write it: " + Command("apply")) == [DashboardAction("apply")]
 
 
 async def test_a_plan_is_shown_with_its_steps_and_quorum_before_approval(

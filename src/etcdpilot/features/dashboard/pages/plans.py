@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.console.changing.way_back import way_back_document
 from etcdpilot.console.results.certificates import question_about_clients
-from etcdpilot.features.dashboard.actions import DashboardAction, continuation
+from etcdpilot.features.dashboard.actions import DashboardAction, ways_on
 from etcdpilot.features.dashboard.happenings import run_state
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
@@ -50,6 +50,7 @@ from etcdpilot.model.plans.runs import (
     StepProgress,
 )
 from etcdpilot.model.units import briefly, plural
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import read_run
 
 if TYPE_CHECKING:
@@ -115,10 +116,13 @@ def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
             tag("button", "Stop after the current step"),
             class_="actions",
         )
-    action = None if run.succeeded else continuation(run)
-    if action is None:
+    if run.succeeded or cluster.root is None:
         return NOTHING
-    return actions(button("Continue: show the plan", plan_address(cluster, action), "main"))
+    buttons = [
+        button(text, plan_address(cluster, action), "main")
+        for text, action in ways_on(run, StateFolder(cluster.root))
+    ]
+    return actions(*buttons) if buttons else NOTHING
 
 
 def run_view(cluster: WatchedCluster, run: RecordedRun) -> Html:

@@ -6,9 +6,10 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
 from etcdpilot.console.changing.way_back import way_back_document
+from etcdpilot.features.dashboard.actions import CANCEL_RESTORE, suggested_actions
 from etcdpilot.features.dashboard.causes import data_causes_view
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.layout import Page, Visit, address
+from etcdpilot.features.dashboard.layout import Page, Visit, address, plan_address
 from etcdpilot.features.dashboard.losses import copies_view
 from etcdpilot.features.dashboard.pages.plans import ShownStep, plan_view
 from etcdpilot.features.dashboard.pieces import (
@@ -93,7 +94,7 @@ def prompt_view(cluster: WatchedCluster, prompt: RepairPrompt) -> Html:
     body: Content
     if isinstance(subject, Question):
         answers = [
-            notice("note", paragraphs(each.remedy, cluster))
+            notice("note", paragraphs(each.remedy, cluster), cancel_button(each, cluster))
             if isinstance(each, ManualTask)
             else notice("warn", form(number, answer_view(cluster, subject, each, number)))
             for number, each in enumerate(subject.offered)
@@ -107,6 +108,13 @@ def prompt_view(cluster: WatchedCluster, prompt: RepairPrompt) -> Html:
         steps = plan_view(cluster, [plan], [ShownStep(each) for each in plan.steps])
         body = card("Plan", steps, actions(approval, cancel))
     return tag("div", body, id=f"prompt-{prompt.id}")  # an update never reuses its buttons
+
+
+def cancel_button(task: ManualTask, cluster: WatchedCluster) -> Html | None:
+    """Link to the plan that cancels an interrupted restore, if that is what the task advises."""
+    if CANCEL_RESTORE not in suggested_actions(task.remedy):
+        return None
+    return button("Cancel the restore: show the plan", plan_address(cluster, CANCEL_RESTORE))
 
 
 def answer_view(
@@ -142,6 +150,13 @@ def start_or_answer(cluster: WatchedCluster, form: Mapping[str, str]) -> None:
     elif form.get("answer") == "yes":
         prompt.answer.set_result(None)
     else:
+        decline_question(cluster)
+
+
+def decline_question(cluster: WatchedCluster) -> None:
+    """End the repair that waits for an answer, if there is one."""
+    prompt = cast("PageRepair", cluster.repair).prompt if cluster.repair else None
+    if prompt is not None and not prompt.answer.done():
         prompt.answer.set_exception(Refused("You have cancelled the repair.", code="REF-002"))
 
 

@@ -15,6 +15,7 @@ from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     REPAIR,
     RESTORES,
+    WITHOUT_AUTH,
     ManualTask,
     NextStep,
     Question,
@@ -312,28 +313,28 @@ class OwnMembers:
         from etcdpilot.workflows.backup.recovery import QuorumRecovery, recovery_change
         from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
-        lost, backup = command.values_of("--lost"), None
+        options = RestoreOptions(command.verb, command.values_of("--lost"))
+        options, backup = replace(options, without_auth=WITHOUT_AUTH in run.options), None
         if run.backup:
             backup = await files.enter_async_context(run.user.open_backup(run.backup))
         if command.verb in RECOVERIES:
             # An answer on a terminal covers only the loss that its question has shown.
             shown = None if ACCEPT_LOSS in run.options else repair.shown_loss
             accepts = ACCEPT_LOSS in run.options or shown is not None
-            options = RestoreOptions(command.verb, lost, False, accepts, shown)
+            options = replace(options, accept_data_loss=accepts, shown_loss=shown)
             member = next(iter(command.values_of("--member")), None)
             shows = partial(run.user.tell, mark="… "), run.user.show_copies
             recovery = QuorumRecovery(options, member, *shows, backup, repair.consent)
             return files.enter_context(recovery_change(cluster, recovery))
         if backup is None:
             is_chosen = ACCEPT_LOSS not in run.options
-            options = RestoreOptions(lost=lost)
             return restore.BestBackupRestore(None, options, files=files, is_chosen=is_chosen).change
         from etcdpilot.workflows.context.kept_copies import is_kept
 
         has_any_id = is_kept(backup.name, cluster.state)
         terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
         file = restore.SnapshotFile.of(backup, terms)
-        return restore.restoring(cluster.state, file, RestoreOptions(lost=lost))
+        return restore.restoring(cluster.state, file, options)
 
 
 def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:

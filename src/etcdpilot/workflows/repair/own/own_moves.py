@@ -36,7 +36,9 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
 from etcdpilot.model.rewording import unless_circular
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -320,14 +322,19 @@ class OwnMoves:
         """Return the repair that finishes an interrupted restore or recovery, or first a question.
 
         It asks if the old cluster may have accepted writes since the interruption, because no
-        consent covers those.
+        consent covers those. It also asks before it replaces a cluster by a backup: whoever has
+        stopped that restore may have meant to.
         """
         restore = next(operation.restore for operation in self.operations if operation.restore)
         left_out = dict.fromkeys((*restore.lost, *lost))
         command = Command.recorded(restore.verb).option("--lost", *left_out)
         logs = restore.source.old_logs
         later = self.copies_with_later_writes(restore)
-        if not later:
+        if restore.verb not in RECOVERIES and restore.replaced is not None:
+            has_gone_on = later and self.inputs.wanted.abilities.has_shell  # no volume was read
+            if can_be_cancelled(restore) or not has_gone_on:
+                return question_about_restore(cause, restore, command)
+        elif not later:
             return Repair.by(cause, command, "Finish what was interrupted")
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
@@ -443,6 +450,15 @@ class OwnMoves:
         elif faults or is_blocked:
             cause = cause if is_blocked else faults[0]
             yield ManualTask(cause, unless_circular(cause.remedy))
+
+
+def question_about_restore(cause: Finding, restore: Restore, finishing: Command) -> Question:
+    """Ask whether an interrupted restore is wanted. The way back to the old data comes first."""
+    finish = Repair.by(cause, finishing, "To finish it", loses=LOSSES["restore"])
+    answers = (ManualTask(cause, way_to_cancel(restore)), replace(finish, options=(ACCEPT_LOSS,)))
+    name = label_of(restore.source.name)
+    text = f"The restore from {name} was interrupted. Shall it replace the cluster's data?"
+    return Question(cause, Topic.DATA_LOSS, text, answers)
 
 
 def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:

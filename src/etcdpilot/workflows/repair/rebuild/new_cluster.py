@@ -132,6 +132,7 @@ def new_data(
         clients = replace(clients, kubernetes=False)
     release = known_release(site, survivors) if has_backup else None
     has_auth = any(survivor.source.auth_enabled for survivor in survivors.usable)
+    has_auth |= any(report.has_auth for report in survivors.reports)  # a salvage may lose it
     return NewData(source, tuple(members), release, OTHER_RELEASE, clients, has_auth)
 
 
