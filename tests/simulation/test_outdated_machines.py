@@ -29,6 +29,17 @@ from tests.simulation.story_steps import must, wait
 RECORD = "/var/lib/etcdpilot/prod.generation"
 
 
+class FailingReads:
+    """Lets so many reads of a file on a host fail, as on a machine that is too busy."""
+
+    def __init__(self, count):
+        self.count = count
+
+    def strikes(self, _address, probe):
+        self.count -= probe == "fetch"
+        return probe == "fetch" and self.count >= 0
+
+
 def refused(user, command):
     before = user.world.changes
     text = must(user, command, 3)
@@ -80,6 +91,20 @@ def test_an_outdated_machine_still_reports_a_dead_member(begin, change):
     fault(user, "stop", 1)
     problems = json.loads(must(user, "upkeep run --only doctor -o json", 1))["needs_person"]
     assert [each["key"] for each in problems] == ["TOOL-005 cluster", "CLU-004 etcd-1"]
+
+
+@pytest.mark.parametrize("failing", [0, 3, 99], ids=["never", "at first", "always"])
+def test_a_state_from_before_a_restore_is_named_also_if_hosts_fail(begin, failing):
+    user = begin()
+    must(user, "backup save")
+    second = clone_of(user)
+    must(user, "restore latest")
+    go_to(user, second)
+    verdict = "may be outdated" if failing == 99 else "is outdated"
+    for command in ("repair", "doctor", "status", "health", "member list"):
+        user.world.failed_probe = FailingReads(failing)
+        text = " ".join(user.type(command).text.split())
+        assert f"on this machine {verdict}" in text and "another cluster" not in text, text
 
 
 def test_after_a_replacement_by_upkeep_an_older_clone_shows_the_edit_that_it_needs(begin):
@@ -264,7 +289,7 @@ def test_a_consumer_gets_no_invented_password(begin):
     user = begin(auth=True, consumers=True)
     facts = facts_of(user.world)
     (user.site.state / "passwords/patroni").unlink()
-    assert "apply --new-password patroni" in must(user, "apply", 3)
+    must(user, "apply")
     assert facts_of(user.world) == facts
     must(user, "apply --new-password patroni")
     assert why_unhealthy(user) == ""

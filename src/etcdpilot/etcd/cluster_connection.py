@@ -116,6 +116,7 @@ class ClusterConnection:
         self.can_reset_password = False  # the state has it, and no person was asked for it
         self.lacks_password = False  # the cluster file says that etcdpilot needs one
         self.changed_scheme: set[str] = set()  # members that used another scheme than expected
+        self.cluster_ids: dict[str, str] = {}  # by member, in hex, as it has last answered
         self.without_quorum = False  # whether no member answered a read the last time
         self.distance = 0.0  # seconds to connect to the most distant member
         self.before_change: BeforeChange | None = None  # awaited before every changing call

@@ -406,13 +406,27 @@ def print_note(what: str) -> None:
 
 
 @asynccontextmanager
+async def naming_old_state(context: ClusterContext) -> AsyncIterator[None]:
+    """Say that the state is outdated if the members show it, unless the command has checked that.
+
+    It takes the place of an error, and follows a success as a warning.
+    """
+    from etcdpilot.workflows.change.other_identity import outdated_before_errors, outdated_identity
+
+    async with outdated_before_errors(context):
+        yield
+    if context.newest_generation is None and (outdated := await outdated_identity(context)):
+        print_note(f"{outdated.what} {outdated.why}")
+
+
+@asynccontextmanager
 async def logged_in(
     cluster: SelectedCluster, external: ExternalCluster
 ) -> AsyncIterator[ClusterContext]:
     """Open a managed cluster as --user. Unlike `opened`, leave out the warnings about its file."""
     from etcdpilot.workflows.context.cluster_context import open_cluster
 
-    async with open_cluster(cluster.wanted, cluster.state) as context:
+    async with open_cluster(cluster.wanted, cluster.state) as context, naming_old_state(context):
         external.log_in(context.connection)
         yield context
 
@@ -429,7 +443,7 @@ async def opened(chosen: AnyCluster, external: ExternalCluster) -> AsyncIterator
         ) as context:
             yield context
     else:
-        async with chosen.open() as context:
+        async with chosen.open() as context, naming_old_state(context):
             external.log_in(context.connection)
             yield context
 

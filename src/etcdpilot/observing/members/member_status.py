@@ -339,6 +339,7 @@ def note_cluster(
     connection: ClusterConnection, name: str, answer: MemberStatus
 ) -> OfFormerCluster | None:
     """Keep the client away from this member for as long as it has a former cluster ID."""
+    connection.cluster_ids[name] = as_hex(answer.cluster_id)
     former = of_former_cluster(answer, connection)
     connection.avoid(name, avoided=former is not None)
     return former

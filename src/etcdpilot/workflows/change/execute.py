@@ -25,6 +25,7 @@ from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal
+from etcdpilot.workflows.change.other_identity import outdated_before_errors
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
 from etcdpilot.workflows.change.plan_loop import (
     Stage,
@@ -95,6 +96,7 @@ async def open_and_lock(
     """Connect to the cluster and lock its hosts, until `exit_stack` is closed."""
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
     context = await exit_stack.enter_async_context(cluster)
+    await exit_stack.enter_async_context(outdated_before_errors(context))
     await context.hosts.watch_lost(change.lost)
     async with outdated_first(file.wanted_before, file.users_file, state, change.waived, context):
         lock = hosts_locked(context, state, without=change.lost)
@@ -163,7 +165,8 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
     """
     state = StateFolder(root)
     file = await read_and_edit(path, state, change)
-    async with cluster_context.open_cluster(file.wanted, state, file.warnings) as context:
+    cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
+    async with cluster as context, outdated_before_errors(context):
         await context.hosts.watch_lost(change.lost)
         context.waived = change.waived
         planning = plan_if_allowed(context, file.limiting(change))

@@ -59,6 +59,7 @@ from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_managed_starts
 from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.change.member_copies import MemberReader, is_in_doubt, with_copies
+from etcdpilot.workflows.change.other_identity import outdated_identity
 from etcdpilot.workflows.change.outdated_copies import find_outdatedness
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
@@ -282,6 +283,8 @@ async def observe_cluster(
         find_outdatedness(context, HOST_SECONDS),
     )
 
+    lag = outdated.value if isinstance(outdated, Known) else await outdated_identity(context)
+
     # What a plan would be made from.
     observed = as_observation(context.wanted.roster, evidence, hosts, recorded)
     observed = await with_doubtful_data(context, observed)
@@ -307,7 +310,7 @@ async def observe_cluster(
             desired_state(context, inputs),
             backups=backups,
             auth=auth,
-            outdated=outdated.value if isinstance(outdated, Known) else None,
+            outdated=lag,
             stored_backups="" if inputs.has_formed else await stored_backups_advice(context),
         ),
         findings=(

@@ -27,6 +27,7 @@ from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.last_backup import marks_of
 from etcdpilot.state.records import DETACHED, OLDER_DATA
+from etcdpilot.workflows.change.other_identity import outdated_identity
 from etcdpilot.workflows.change.status import (
     status_of_cluster,
     status_of_external_cluster,
@@ -57,7 +58,9 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
         return status if context.lock else with_running_change(status, context.state, since)
 
     status = await read_status()
-    if seems_misled(status, context):
+    if await outdated_identity(context):
+        status = as_misled(status)
+    elif seems_misled(status, context):
         from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 
         outdated = await find_outdatedness(context, HINT_SECONDS)
