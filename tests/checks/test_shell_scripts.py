@@ -28,6 +28,7 @@ from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.observing.installed import containers
 from etcdpilot.rendering import consumer_commands, patroni_commands
 from etcdpilot.rendering.guard import guard_text
+from etcdpilot.rendering.guard_script import GUARD
 from etcdpilot.rendering.local_script import local_script
 from etcdpilot.workflows.repair.foreign.embedded import PUBLISH
 from tests.checks.shell_sources import Source, script_runners, sources_in
@@ -78,7 +79,7 @@ def rendered_scripts():
     cluster = load(CLUSTER).spec
     (member,), (patroni,) = cluster.members, cluster.consumers
     yield local_script(member, {"name": "a"})
-    yield guard_text(cluster, member)
+    yield from (GUARD, guard_text(cluster, member))
     for program in Program:
         consumer = replace(patroni, program=program)
         yield consumer_commands.stopped_command(consumer)

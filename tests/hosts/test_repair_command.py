@@ -61,6 +61,23 @@ def test_a_typo_in_a_unit_is_corrected_as_the_guide_prints_it(three_hosts, tmp_p
     assert height_of_doctor(terminal.text, usual) <= 24
     transcript = stable(terminal.text, usual | {str(site.lab.home): "/home/ops"})
     compare_with_stored("unit-typo", transcript, rewrite=request.config.getoption("--rewrite"))
+    is_named_for_all_members_without_any_log(site, unit)
+
+
+def is_named_for_all_members_without_any_log(site, unit):
+    site.restart_after(f"sed -i s/listen-peer-urls/listen-peer-url/ {unit}")
+    site.wait_for_failure()
+    failing = "/usr/local/sbin/journalctl"
+    for host in site.hosts:
+        host.run(f"printf '#!/bin/sh\\nexit 1\\n' >{failing}; chmod +x {failing}")
+    try:
+        findings = site.json_output("doctor", *selecting(site.hosts))["findings"]
+    finally:
+        for host in site.hosts:
+            host.run(f"rm {failing}")
+    typos = [each for each in findings if "listen-peer-url " in each["what"]]
+    assert sorted(each["where"] for each in typos) == [site.named(number) for number in (0, 1, 2)]
+    assert {each["severity"] for each in typos} <= {"error", "critical"}
 
 
 @only_long

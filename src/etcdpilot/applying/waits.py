@@ -6,7 +6,7 @@ Each wait has a condition and a deadline, and shows its reason.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
@@ -19,6 +19,7 @@ from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.member_blocks import MemberBlock, alike_blocks, block_lines
+from etcdpilot.model.reports.starts import DAMAGES
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
@@ -92,7 +93,7 @@ async def waits_for_answers(
                     known_since = now
                 yield waiting_for(names, silent, finder.causes, observed)
             if known_since is not None and now - known_since >= finder.patience:
-                raise await did_not_start(finder.causes, finder.todos, context)
+                raise await did_not_start(finder.causes, finder, context)
             overdue = now - began - context.wanted.abilities.start_seconds
             if overdue > 0 and data_seconds is None:
                 data_seconds = await time_for_data(context, *silent)
@@ -101,7 +102,7 @@ async def waits_for_answers(
                 causes = {
                     name: finder.causes.get(name) or reason(observed, name) for name in silent
                 }
-                raise await did_not_start(causes, finder.todos, context)
+                raise await did_not_start(causes, finder, context)
             await context.clock.sleep(pause)
             pause = min(pause * 1.3, LONGEST_PAUSE)
 
@@ -150,6 +151,7 @@ class CauseFinder:
         self.causes: dict[str, str] = {}
         self.todos: list[Advice] = []
         self.lasting: set[str] = set()  # members whose causes do not pass by themselves
+        self.damaged: set[str] = set()  # members whose causes are in their data
         self.patience = context.wanted.abilities.retry_seconds  # with a lasting cause
         self._context = context
         self._asked = context.clock.monotonic()
@@ -197,6 +199,7 @@ class CauseFinder:
             self.todos.append(todo)
         self.lasting = {name for name in causes if causes[name].outlook is not Outlook.PASSES}
         self.lasting.update(kept_out)
+        self.damaged = {name for name in own if causes[name].fault in DAMAGES}
         if kept_out:
             self.patience = KEPT_OUT_SECONDS
 
@@ -257,7 +260,7 @@ def reason(observed: EtcdObservation, name: str) -> str:
 
 
 async def did_not_start(
-    causes: dict[str, str], todos: Iterable[Advice], context: StepContext
+    causes: dict[str, str], finder: CauseFinder, context: StepContext
 ) -> ClusterFailed:
     """Build the error for members that did not start, with their causes and what to do."""
     leaving = tuple(name for name in causes if name in context.wanted.former_names)
@@ -265,6 +268,7 @@ async def did_not_start(
         f"If {', '.join(leaving)} cannot be repaired, and the others have no quorum, continue with those:",
         Command("recover quorum").option("--lost", *leaving),
     )
+    todos = finder.todos
     if len(leaving) == len(causes):
         todos = ["etcdpilot changes no member that leaves, so correct this where it runs."]
     lines = [f"{name}: {why}." for name, why in causes.items()]
@@ -278,7 +282,7 @@ async def did_not_start(
             "Solve this, then run the same command again to continue.",
             without_them if leaving else "",
         ),
-    ).with_facts(not_started=list(causes))
+    ).with_facts(not_started=list(causes), damaged=sorted(finder.damaged & causes.keys()))
 
 
 async def last_lines(names: tuple[str, ...], context: StepContext) -> list[str]:

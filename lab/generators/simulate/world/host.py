@@ -15,7 +15,7 @@ from etcdpilot.hosts.data_directory.data_start import DATA_START
 from etcdpilot.hosts.foreign.remote_machine import LINK, PROCESS, SEND
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
-from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
+from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.hosts.scripts.script_output import END
 from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
 from etcdpilot.hosts.setup.conditions import CONDITIONS
@@ -103,7 +103,10 @@ class MemoryHost:
 
     async def run(self, doing, script, *arguments, **_):
         self.probe(script)
-        if script == EXAMINE:  # its files are not simulated, and of its log only a panic
+        if script in (
+            EXAMINE,
+            READ_LOG,
+        ):  # its files are not simulated, and of its log only a panic
             is_damaged = any(
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
             )

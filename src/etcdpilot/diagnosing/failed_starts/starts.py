@@ -314,5 +314,8 @@ def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:
             yield f"the log of {member.name}: {member.examination.log.why}"
         if isinstance(member.examination.data, Unknown):
             yield f"the data of {member.name}: {member.examination.data.why}"
+        if member.failure and not (member.faults or member.examination.is_examined):
+            logged = member.failure.sentence or member.failure.line
+            yield f"whether this still stops {member.name}, as its log last says: {logged}"
         if member.data.unchecked:
             yield f"{member.name}: {member.data.unchecked}"

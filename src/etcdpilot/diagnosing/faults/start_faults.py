@@ -32,12 +32,14 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.starts import (
+    DAMAGES,
     LATER,
     Crash,
     DataReport,
     ListedFile,
     LogReport,
     MemberLocation,
+    Probe,
     StartEvidence,
     StartFault,
 )
@@ -336,6 +338,8 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
         may_be_whole = member.data.has_wal or not isinstance(examination.data, Known)
         if member.is_empty or (is_new and may_be_whole and not member.data.unchecked):
             return None
+    if Probe.HOST in examination.failed_probes and crash.fault not in DAMAGES:
+        return None  # its host may show that this is over, or that only a disk is not mounted
     if crash.fault is StartFault.LOST_DATA and member.entry and not member.entry.client_urls:
         return None if member.is_empty else crash  # it was added again
     if crash.fault is StartFault.REMOVED and is_emptied_voter(member, evidence):

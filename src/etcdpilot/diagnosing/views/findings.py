@@ -101,9 +101,32 @@ def is_uncorrected(mistake: Mistake, others: Sequence[Mistake]) -> bool:
 
 def all_mistakes(members: Sequence[MemberComparison]) -> Mapping[MemberComparison, list[Mistake]]:
     mistakes = {x: [*surroundings.unset_variables(x), *mistakes_of(x)] for x in members}
+    mistakes = with_shared_causes(mistakes)
     if not any(each.changes for own in mistakes.values() for each in own):
         return mistakes
     return checked_together(mistakes)
+
+
+def with_shared_causes(
+    mistakes: dict[MemberComparison, list[Mistake]],
+) -> dict[MemberComparison, list[Mistake]]:
+    """Count a line that stops one member as a cause for each other one that has it and is unwell.
+
+    A member that crash-loops is seen at a random moment, so its log may not end with the crash.
+    """
+
+    def kind_of(mistake: Mistake) -> tuple[str, ...]:
+        return (mistake.rule, mistake.linted.option, mistake.linted.what) if mistake.linted else ()
+
+    fatal = {kind_of(each) for own in mistakes.values() for each in own if each.is_cause} - {()}
+    shared = dict(mistakes)
+    for member, own in mistakes.items():
+        is_well = member.state.works and not (member.failed and member.failed.failure)
+        if is_well or any(each.is_cause for each in own):
+            continue
+        if causes := [replace(each, is_cause=True) for each in own if kind_of(each) in fatal]:
+            shared[member] = causes
+    return shared
 
 
 def with_loopback(

@@ -54,7 +54,8 @@ def lint_mistakes(member: MemberComparison) -> Iterator[Mistake]:
         if is_well and place.document.name.startswith(OF_PACKAGES):
             continue
         what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
-        has_failed = member.crash is not None or prevents_start(finding, member)
+        has_failed = member.crash is not None or member.may_have_crashed
+        has_failed = has_failed or prevents_start(finding, member)
         is_cause = has_failed and finding.severity.is_bad and finding.rule != RISKY_OPTION
         is_guess = finding.rule == CONFLICTING_OPTIONS and not finding.correction
         mistake = Mistake(finding.rule, what, finding.why, {}, is_cause, is_guess, finding)

@@ -27,6 +27,7 @@ from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.facts import Fix
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
@@ -119,6 +120,12 @@ class MemberComparison:
         return self.crash is not None or (runs and not self.state.answers)
 
     @property
+    def may_have_crashed(self) -> bool:
+        """Tell whether it does not work, and no log was read that could say why."""
+        has_no_log = self.failed is not None and isinstance(self.failed.examination.log, Unknown)
+        return has_no_log and not self.state.works
+
+    @property
     def works_by_former_files(self) -> bool:
         """Tell whether it works with URLs that it has read before its files changed."""
         has_urls = self.seen.running is None or "listen-client-urls" in self.seen.running
@@ -171,7 +178,12 @@ class MemberComparison:
 
     @property
     def has_proven_files(self) -> bool:
-        """Tell whether it works with just these options, and etcd can have ignored none."""
+        """Tell whether it works with just these options, and etcd can have ignored none.
+
+        While another member is down, this one may only be between two crashes of the same kind.
+        """
+        if not all(other.state.works for other in self.others):
+            return False
         if not self.state.answers or self.seen.running != self.options:
             return False
         if self.seen.next_start and self.seen.next_start.has_changed_files:

@@ -52,26 +52,7 @@ for each; do
 done
 [ ! -e "$data" ] || check data-dir "$data" -e
 
-of_file() {
-    [ -f "$1" ] && [ -r "$1" ] || return 0
-    say written "$(stat -L -c %.6Y -- "$1")" log "$(tail -c 1048576 -- "$1" | tr -d '\0')"
-}
-if [ -n "$pods" ]; then
-    # The previous container has its own file, and the previous pod its own directory.
-    # shellcheck disable=SC2086 # a pattern
-    (IFS='' && ls -1dtr -- $pods/*.log) 2>/dev/null | tail -n 3 | while IFS= read -r each; do of_file "$each"; done
-elif [ -n "$engine" ] && [ -z "$unit" ] && lines=$(engine_log "$engine" --tail 4000 "$container" 2>/dev/null); then
-    fields='{{.State.ExitCode}} {{.RestartCount}} {{.State.OOMKilled}} {{.State.Error}}'
-    say exit "$("$engine" inspect -f "$fields" "$container")"
-    say written "$(date +%s.%N -d "$(printf %s "$lines" | tail -n 1 | cut -d ' ' -f 1)")"
-    say log "$(printf %s "$lines" | cut -d ' ' -f 2- | tail -c 1048576)"
-elif [ -n "$file" ]; then
-    of_file "$file"
-fi
 if [ -n "$unit" ]; then
-    journal() { journalctl -q --no-pager -a -u "$unit" -n 4000 -o json "$@" 2>/dev/null; }
-    fields=MESSAGE,PRIORITY,PACKAGE,INVOCATION_ID,_SYSTEMD_INVOCATION_ID # selecting needs systemd 236
-    say journal "$({ journal --output-fields=$fields || journal; } | tail -c 3145728)"
     shown=$(TZ=UTC systemctl show -- "$unit" 2>/dev/null) || { shown='' && say unanswered systemctl; }
     say unit "$(printf '%s\n' "$shown" | grep -E \
         '^(Id|Type|MainPID|(Load|Active|Sub)State|Result|ExecMain.*|NRestarts|NeedDaemonReload|(Condition|Assert|StateChange)\w+)=')"
@@ -141,14 +122,11 @@ life_of "${holder:-$main}" && (born=$life && life_of self && say age "$((life - 
 say now "$(date +%s)" boot "$(sed -n 's/^btime //p' /proc/stat 2>/dev/null)"
 [ "${holder:-${main:-0}}" = 0 ] || say command "$(tr '\0' '\037' 2>/dev/null <"/proc/${holder:-$main}/cmdline")"
 [ -z "$engine" ] || say container "$("$engine" container inspect -- "$container" 2>/dev/null)"
-manager_log() { say manager-log "$(journalctl -q --no-pager -a -n 600 -o json "$@" 2>/dev/null | tail -c 1048576)"; }
 if [ -n "${manager:-}" ]; then
     say manager "$(TZ=UTC systemctl show -p LoadState,ActiveState,NRestarts,StateChangeTimestamp -- "$manager" 2>/dev/null)"
-    manager_log -u "$manager"
 elif [ -n "${supervised:-}" ] && [ "$(id -u)" = 0 ] && command -v "$supervisorctl" >/dev/null; then
     say supervised "$(timeout 5 "$supervisorctl" -c "$supervisord_conf" status "$supervised" 2>&1)"
     say reread "$(timeout 5 "$supervisorctl" -c "$supervisord_conf" reread 2>&1)"
     say supervisor "$(systemctl list-unit-files --no-legend supervisor.service supervisord.service 2>/dev/null)"
-    manager_log -u supervisor -u supervisord
 fi
 say end yes

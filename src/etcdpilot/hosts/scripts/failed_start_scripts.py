@@ -33,9 +33,11 @@ SUPERVISOR_ARGUMENTS = ("supervisorctl", "supervisord.conf", "supervised")
 GLANCE = (
     OWN_ENGINE + MOVED_FILE + SAME_PROCESS + UNLESS_KILLED + script_beside(__file__, "glance.sh")
 )
-# The same, and the log and the files. A stack can have thousands of lines. If a program that all
-# probes use fails, so does the script: its silence would pass for missing files.
-EXAMINE = GLANCE + ENGINE_LOG + STAMPS + script_beside(__file__, "examine.sh")
+# The same, and the process and the files. If a program that all probes use fails, so does the
+# script: its silence would pass for missing files.
+EXAMINE = GLANCE + STAMPS + script_beside(__file__, "examine.sh")
+# With the same arguments, the logs of etcd and its manager. A stack can have thousands of lines.
+READ_LOG = OWN_ENGINE + UNLESS_KILLED + ENGINE_LOG + script_beside(__file__, "read_log.sh")
 
 # $1 a file, $2 the first block, $3 how many. Without `fullblock`, the dd of uutils silently drops
 # what it could not write at once.

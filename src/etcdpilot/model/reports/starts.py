@@ -294,6 +294,14 @@ class DataReport:
         return self.revision == 1 and self.unapplied == 0
 
 
+class Probe(Enum):
+    """Names the looks at a member that can fail or time out independently."""
+
+    LOG = auto()
+    HOST = auto()  # its process, its mounts, and the list of its files
+    DATA = auto()  # the contents of these files
+
+
 @dataclass(frozen=True, slots=True)
 class StartEvidence:
     """Holds what its host shows of a member that does not work, or has just started."""
@@ -324,6 +332,7 @@ class StartEvidence:
     has_pending_edit: bool = False  # supervisord has not loaded the present file of its program
     supervisor_unit: str = ""  # that starts supervisord
     block: MemberBlock | None = field(default=None, repr=False, compare=False)
+    failed_probes: frozenset[Probe] = frozenset()  # `log` or `data` says why
 
     @property
     def idle_manager(self) -> ManagerReport | None:
@@ -333,6 +342,8 @@ class StartEvidence:
 
     @property
     def is_examined(self) -> bool:
-        """Tell whether its host has answered at all."""
+        """Tell whether its host has said anything about its process and its files."""
+        if Probe.HOST in self.failed_probes:
+            return False
         has_report = isinstance(self.log, Known) or isinstance(self.data, Known)
         return has_report or self.runs is not None or self.listeners is not None

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.scripts import failed_start_scripts
-from etcdpilot.hosts.scripts.failed_start_scripts import DOING, EXAMINE, RunScript
+from etcdpilot.hosts.scripts.failed_start_scripts import DOING, EXAMINE, READ_LOG, RunScript
 from etcdpilot.hosts.scripts.file_stamps import are_same, with_stamps
-from etcdpilot.hosts.scripts.script_output import complete_answers
+from etcdpilot.hosts.scripts.script_output import Answers, complete_answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import (
@@ -24,9 +24,11 @@ from etcdpilot.model.reports.starts import (
     DeclaredDisk,
     LogReport,
     MemberLocation,
+    Probe,
     StartEvidence,
     StartFault,
 )
+from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.probes.sockets import busiest_listener, open_connections
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
@@ -35,7 +37,7 @@ from etcdpilot.observing.starts.units import journal_report, unit_report
 if TYPE_CHECKING:
     from etcdpilot.observing.starts.data_damage import ReadPiece
 
-LOG_SECONDS = 15.0
+PROBE_SECONDS = 15.0  # for the log, and for the process and the list of files
 IN_USE = Unknown("the member works")
 
 
@@ -59,7 +61,9 @@ async def examine(
     second = await examine_once(run, location, first, with_data=True)
     if faults_in(second) and faults_in(first).isdisjoint(faults_in(second)):
         return replace(second, data=Unknown("its files changed while they were read"))
-    return second if second.is_examined else replace(first, data=second.data)
+    if second.is_examined:
+        return second
+    return replace(first, data=second.data, failed_probes=first.failed_probes | {Probe.DATA})
 
 
 async def has_same_stamps(run: RunScript, examination: StartEvidence) -> bool:
@@ -69,7 +73,7 @@ async def has_same_stamps(run: RunScript, examination: StartEvidence) -> bool:
     if not any(each.stamp for each in examination.files):
         return False
     try:
-        async with asyncio.timeout(scaled(LOG_SECONDS)):
+        async with asyncio.timeout(scaled(PROBE_SECONDS)):
             return are_same(examination.files, await files_at(run, examination.location))
     except (HostFailed, TimeoutError):
         return False
@@ -83,26 +87,65 @@ def faults_in(examination: StartEvidence) -> set[StartFault]:
     )
 
 
+async def answers_of(run: RunScript, script: str, location: MemberLocation) -> Answers | Unknown:
+    """Run one script, with a deadline of its own."""
+    try:
+        async with asyncio.timeout(scaled(PROBE_SECONDS)):
+            printed = await run(DOING, script, *failed_start_scripts.arguments(location))
+        return complete_answers(printed)
+    except (HostFailed, TimeoutError, ValueError) as error:
+        return failure_of(error)
+
+
+async def log_answers(run: RunScript, location: MemberLocation) -> Answers | Unknown:
+    """Read the logs of a member and its manager, if it has any."""
+    if location.log == LogSource() and not (location.manager_unit or location.supervisor):
+        return Answers()
+    return await answers_of(run, READ_LOG, location)
+
+
+def failure_of(error: Exception) -> Unknown:
+    from etcdpilot.observing.starts.data_files import why_not  # a healthy cluster needs none
+
+    return why_not(error)
+
+
 async def examine_once(
     run: RunScript, location: MemberLocation, earlier: StartEvidence | None, *, with_data: bool
 ) -> StartEvidence:
-    try:
-        async with asyncio.timeout(scaled(LOG_SECONDS)):
-            printed = await run(DOING, EXAMINE, *failed_start_scripts.arguments(location))
-        said = complete_answers(printed)
-        found = evidence_in(said, location)
-    except (HostFailed, TimeoutError, ValueError) as error:
-        from etcdpilot.observing.starts.data_files import why_not
+    """Read the log and the files side by side, so that a slow one does not hide the other."""
+    said, logged = await asyncio.gather(
+        answers_of(run, EXAMINE, location), log_answers(run, location)
+    )
+    log = logged if isinstance(logged, Unknown) else parse_log(logged, location)
+    failed = frozenset({Probe.LOG} if isinstance(logged, Unknown) else ())
 
-        return StartEvidence(location, why_not(error), why_not(error))
+    def without_host(failure: Unknown) -> StartEvidence:
+        """Leave out the log of a member that works: only its host can say what is over."""
+        own = log if with_data else failure
+        return StartEvidence(location, own, failure, failed_probes=failed | {Probe.HOST})
+
+    if isinstance(said, Unknown):
+        return without_host(said)
+    try:
+        found = replace(evidence_in(said, log, location), failed_probes=failed)
+    except ValueError as error:
+        return without_host(failure_of(error))
     if with_data or said["restarts"] or said["unmanaged"]:
         from etcdpilot.observing.starts.manager_views import (
             block_of,  # a healthy cluster needs none
         )
 
+        said.update({} if isinstance(logged, Unknown) else logged)
         found = replace(found, block=block_of(said, found))
-    if not with_data:
-        return found
+    return await with_data_read(run, found, said, earlier) if with_data else found
+
+
+async def with_data_read(
+    run: RunScript, found: StartEvidence, said: Answers, earlier: StartEvidence | None
+) -> StartEvidence:
+    """Add what the listed files contain, or why that is unknown."""
+    location, failed = found.location, found.failed_probes
     if said["hidden"]:
         return replace(found, data=Unknown(f"this user may not read {said['hidden'][0]}"))
     if not said["free"]:
@@ -116,7 +159,10 @@ async def examine_once(
         return replace(found, data=Unknown(f"{min(unlisted)} could not be listed"))
     if earlier and isinstance(earlier.data, Known) and earlier.files == found.files:
         return replace(found, data=earlier.data)
-    return replace(found, data=await read_data(run, found))
+    data = await read_data(run, found)
+    if isinstance(data, Unknown):
+        failed |= {Probe.DATA}
+    return replace(found, data=data, failed_probes=failed)
 
 
 async def damage_of(run: RunScript, location: MemberLocation) -> tuple[str, ...]:
@@ -134,7 +180,9 @@ def start_damage(found: StartEvidence) -> tuple[str, ...]:
     return (crash.sentence,) if crash and crash.fault in DAMAGES and not is_newer else ()
 
 
-def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEvidence:
+def evidence_in(
+    said: Answers, log: Known[LogReport] | Unknown, location: MemberLocation
+) -> StartEvidence:
     """ValueError if this is not the output of the script."""
     listeners = (
         failed_start_scripts.listeners(said["sockets"][0], location) if said["sockets"] else None
@@ -157,7 +205,7 @@ def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEv
     )
     return StartEvidence(
         location,
-        log_in(said, location),
+        log,
         IN_USE,
         runs=True
         if has_process or said["locked"] or said["detached"]
@@ -198,6 +246,13 @@ def parse_declared_disk(text: str) -> DeclaredDisk:
     options = values.get("Options", "").split(",")
     shown = ",".join(each for each in options if not each.startswith(("pass", "secret=", "nofail")))
     return DeclaredDisk(values.get("What", ""), values.get("Type", ""), shown, "Where" in values)
+
+
+def parse_log(said: Answers, location: MemberLocation) -> Known[LogReport] | Unknown:
+    try:
+        return log_in(said, location)
+    except ValueError as error:
+        return failure_of(error)
 
 
 def log_in(said: dict[str, list[str]], location: MemberLocation) -> Known[LogReport] | Unknown:

@@ -2,6 +2,7 @@
 
 The table is proved for a true picture, so each doubt is resolved towards keeping data: SOUND needs
 a comparison, UNUSABLE needs damage or absence, and only a person's word makes data GIVEN_UP.
+A failed probe allows a start, and nothing that its answer could have ruled out.
 """
 
 from dataclasses import replace
@@ -15,6 +16,7 @@ from etcdpilot.model.repair_picture import (
     Seat,
     ServiceState,
 )
+from etcdpilot.model.reports.starts import Probe
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 
@@ -70,11 +72,19 @@ def classify_member(member: MemberSymptoms, cluster: ClusterSymptoms) -> MemberP
     if not lacks_data(member, cluster):
         service = ServiceState.STUCK if cluster.traits.starts_itself else service
         return verdict(service, undamaged_data(member, cluster))
-    if service is ServiceState.STUCK or member.blocks_rejoin:
+    if service is ServiceState.STUCK or may_block_rejoin(member, cluster):
         return verdict(ServiceState.STUCK, Data.UNUSABLE)
     if member.may_have_own_writes and cluster.has_quorum and not member.is_blocked:
         return verdict(ServiceState.FAILS, Data.UNKNOWN)  # so the table asks
     return verdict(service, Data.UNUSABLE)
+
+
+def may_block_rejoin(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
+    """Tell whether its host rules out a rejoin, or has not said whether it does.
+
+    Its disk may be full, or only not mounted. Without a quorum, a rebuild reads each host itself.
+    """
+    return member.blocks_rejoin or (cluster.has_quorum and Probe.HOST in member.failed_probes)
 
 
 def keeps_working(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
@@ -103,8 +113,8 @@ def is_silent(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
 def idle_service(member: MemberSymptoms, cluster: ClusterSymptoms) -> ServiceState:
     """Judge the etcd of a member that does not work: down, hung, failing, or stuck.
 
-    It fails if a start beside a quorum has not helped, and no cause is known. If it runs without a
-    leader, the network is suspect instead.
+    It fails if a start beside a quorum has not helped, and all probes have found no cause. If it
+    runs without a leader, the network is suspect instead.
     """
     if member.is_unexamined:
         return ServiceState.DOWN
@@ -113,6 +123,7 @@ def idle_service(member: MemberSymptoms, cluster: ClusterSymptoms) -> ServiceSta
     if cluster.traits.starts_itself:
         return ServiceState.FAILS
     is_unexplained = member.standing in (Standing.DOWN, Standing.STALLED) and not member.has_cause
+    is_unexplained &= member.failed_probes <= {Probe.DATA}  # such data is asked about
     if member.was_started and cluster.has_quorum and is_unexplained:
         return ServiceState.FAILS
     return ServiceState.HUNG if member.standing.may_hang else ServiceState.DOWN
@@ -144,10 +155,11 @@ def undamaged_data(member: MemberSymptoms, cluster: ClusterSymptoms) -> Data:
     """Judge data without known damage: SOUND if the quorum has its writes, else UNKNOWN.
 
     With records, the data of a learner or a former member counts as sound here, because the gate
-    compares it before a plan sets it aside.
+    compares it before a plan sets it aside. Data that a probe has failed to read does not.
     """
     is_wanted_voter = member.stays and member.seat is Seat.VOTER
     is_left_to_gate = cluster.traits.has_records and not is_wanted_voter
+    is_left_to_gate &= member.failed_probes <= {Probe.LOG}
     return Data.SOUND if member.is_contained or is_left_to_gate else Data.UNKNOWN
 
 

@@ -2,17 +2,23 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.repair_picture import Seat
+from etcdpilot.model.reports.starts import Probe
 from etcdpilot.model.state.member_state import Standing
 
 
 @dataclass(frozen=True, slots=True)
 class MemberSymptoms:
-    """Holds what was observed of one member, before any verdict. False means "not observed"."""
+    """Holds what was observed of one member, before any verdict. False means "not observed".
+
+    That says something only if the probe for it has answered: `failed_probes` has the others.
+    """
 
     name: str
     seat: Seat
     standing: Standing = Standing.DOWN
     works: bool = False
+
+    failed_probes: frozenset[Probe] = frozenset()
 
     # What people have said.
     stays: bool = True  # the cluster file has it, if there is one

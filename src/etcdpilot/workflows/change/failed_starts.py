@@ -20,10 +20,10 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.faults.start_faults import entries_of, has_run_less, member_for
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
-from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
+from etcdpilot.model.reports.starts import MemberLocation, Probe, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
@@ -246,7 +246,8 @@ async def look_at_log(driver: Driver) -> StartEvidence:
     try:
         host = await driver.inspect(log=True)
     except HostFailed as error:
-        return StartEvidence(asked, Unknown(error.what.removesuffix(".")), data)
+        failure = Unknown(error.what.removesuffix("."))
+        return StartEvidence(asked, failure, data, failed_probes=frozenset({Probe.LOG}))
     log = log_report(plain_lines("\n".join(host.service.log_tail)))
     return StartEvidence(asked, Known(log), data, runs=host.runs)
 
@@ -284,13 +285,24 @@ async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool
 
 
 async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
-    """Probe whether an external member runs on a database file that has been deleted."""
+    """Probe whether an external member runs on a database file that has been deleted.
+
+    Raise HostFailed if its host does not say, because a stop could then free the only copy.
+    """
     from etcdpilot.observing.starts.failed_starts import examine
 
     run, asked = etcd.machine.run, locate_member(etcd)
-    if not await shows_signs(run, asked):
+    if await look_for_signs(run, asked) == Known(False):
         return False
-    return bool((await examine(run, asked, with_data=False)).open_database)
+    examination = await examine(run, asked, with_data=False)
+    if isinstance(examination.data, Unknown) and Probe.HOST in examination.failed_probes:
+        raise HostFailed(
+            etcd.name,
+            f"It could not be checked whether {etcd.name} runs on deleted files.",
+            why=f"{examination.data.why}. Its stop would free them.",
+            remedy=f"Run this again. {IF_SLOW}",
+        )
+    return bool(examination.open_database)
 
 
 async def glance(
@@ -303,7 +315,7 @@ async def glance(
     """
     signs = await look_for_signs(run, location)
     if isinstance(signs, Unknown):
-        return StartEvidence(location, signs, signs)
+        return StartEvidence(location, signs, signs, failed_probes=frozenset({Probe.HOST}))
     if not signs.value:
         return None
     examination = await look(run, location, evidence, earlier)

@@ -138,6 +138,7 @@ class Attempts:
 
     made: list[tuple[Picture, frozenset[str], Repair]] = field(default_factory=list)
     beside_quorum: list[Move] = field(default_factory=list)
+    spoiled: set[str] = field(default_factory=set)  # a failed start has shown damaged data
     may_forget_last: bool = False
     has_forgotten_cure: bool = False
 
@@ -160,6 +161,10 @@ class Attempts:
         self.made.append((platform.picture, faults_of(platform), repair))
         if is_cure:
             self.beside_quorum.append(repair.move)
+        if has_run and repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD):
+            self.spoiled.clear()
+        elif has_run:
+            self.spoiled.difference_update(repair.move.members)
 
     def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:
         """Tell whether this repair was tried with the same picture and errors.

@@ -62,6 +62,7 @@ from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_uncompared
+from etcdpilot.workflows.repair.failed_probes import failed_probes
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
@@ -104,6 +105,7 @@ class RepairLoop:
     settled_at: float = 0.0  # until then, a member that does not answer may only be starting
     pause: float = 0.2
     has_reset_password: bool = False
+    told_failures: set[str] = field(default_factory=set)  # of probes
     starts_before: int = 0  # the last attempt
     answered: Repair | None = None  # by a person, in the last round
     accepted: LossReport | None = None  # what they were shown
@@ -270,12 +272,20 @@ class RepairLoop:
                 self.offer_kept_copies(error, platform)
             raise error
         show_causes(step, platform.diagnosis, self.run)
+        self.tell_failed_probes(platform.diagnosis)
         if isinstance(step, Repair):
             self.attempt(step, platform)
         elif answered and self.still_holds(answered, step, platform):
             self.attempt(answered, platform)
         else:
             self.ask(step, platform)
+
+    def tell_failed_probes(self, diagnosis: Diagnosis) -> None:
+        """Say once what could not be read of the members that do not work."""
+        for failure in failed_probes(diagnosis):
+            if failure not in self.told_failures:
+                self.told_failures.add(failure)
+                self.run.user.tell(failure)
 
     def offer_kept_copies(self, error: EtcdpilotError, platform: RepairPlatform) -> None:
         """Add to an error how to use data that was set aside, if the members have none."""
@@ -335,6 +345,7 @@ class RepairLoop:
         has_one_way = manager.owns_members and not (manager.allows_repair or diagnosis.inputs)
         if isinstance(self.failure, SpecError | Refused):  # no trial shows that
             task = task_for(cause, self.failure)
+            self.tell_failed_probes(diagnosis)
         elif self.failure and has_one_way:
             self.failure.advice = Remedy(self.failure.advice, task.remedy)
             return self.failure  # with its own exit code
@@ -402,6 +413,7 @@ class RepairLoop:
             has_started = self.run.report.starts > self.starts_before
             has_run = has_started and isinstance(error, ClusterFailed)
         self.run.attempts.note(platform, repair, has_run=has_run)
+        self.run.attempts.spoiled.update(error.facts.get("damaged", ()))
         self.failure = error
         self.run.user.tell(while_repairing(error))
         if edits := error.edits:

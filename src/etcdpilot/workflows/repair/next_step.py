@@ -26,6 +26,7 @@ from etcdpilot.model.reports.histories import summary_of, worth_offering
 from etcdpilot.model.sentences import listed
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.planning.repair.table import moves
+from etcdpilot.workflows.repair.failed_probes import with_failed_probes
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of, task_for
 
@@ -37,7 +38,8 @@ LOSS = "Keys that only the others have are lost."
 async def next_step(platform: RepairPlatform, attempts: Attempts) -> NextStep | None:
     """Return the next repair, question or task for this cluster, or None if it needs nothing."""
     with without_waiting_again(platform.diagnosis.evidence.members):
-        return await StepFinder(platform, attempts).step_in(platform.picture)
+        step = await StepFinder(platform, attempts).step_in(platform.picture)
+    return with_failed_probes(step, platform.diagnosis)
 
 
 @dataclass(frozen=True)

@@ -30,7 +30,7 @@ from etcdpilot.model.repair_picture import Cure, Move, Seat
 from etcdpilot.model.reports.certificate_rows import ISSUED, is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.reports.starts import Probe, StartFault
 from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.workflows.repair.interface import Attempts
 
@@ -117,14 +117,19 @@ def member_symptoms(
     if seat is Seat.VOTER and failed and failed.data.learner_ids and not diagnosis.quorum.holds:
         examined = (each.data for each in failed_members(diagnosis.evidence))
         seat = Seat.LEARNER if failed.data.is_learner_by(examined) else seat
+    works = bool(member.standing.works) and member.seat is not Seat.OUT
+    failed_probes = failed.examination.failed_probes if failed else frozenset()
+    # What its last start has shown counts until its host and its log can be read again.
+    has_shown_damage = name in attempts.spoiled and not works and bool(failed_probes - {Probe.DATA})
     return MemberSymptoms(
         name,
         seat,
         member.standing,
-        works=bool(member.standing.works) and member.seat is not Seat.OUT,
+        works=works,
+        failed_probes=failed_probes,
         is_unmounted=bool(failed and failed.examination.unmounted),
         blocks_rejoin=bool(failed and blocks_rejoin(failed)),
-        is_spoiled=bool(failed and failed.is_spoiled),
+        is_spoiled=has_shown_damage or bool(failed and failed.is_spoiled),
         is_empty=bool(failed and failed.is_empty),
         is_contained=any(copy.fate is Relation.CONTAINS for copy in copies),
         has_cause=has_cause or any(map(is_blocking, faults)),

@@ -4,10 +4,11 @@ import posixpath
 from dataclasses import replace
 
 from etcdpilot.diagnosing.faults.start_faults import failed_members
+from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.model.errors import Refused
-from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import DataReport, Probe
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed.finder import next_containers
 from etcdpilot.observing.installed.stray_data import search_disks
@@ -93,7 +94,19 @@ async def newest_data(member: InstalledMember) -> str:
 
 
 async def data_in(path: str, member: InstalledMember) -> DataReport:
-    """Read the etcd data in this directory of the member's host. The report is empty on failure."""
+    """Read the etcd data in this directory of the member's host.
+
+    The report is empty if there is none to read. Raise HostFailed if the probe fails, because that
+    directory may have the newest writes.
+    """
     place = replace(locate_member(member), data=path, log=LogSource())
-    data = (await examine(member.machine.run, place)).data
+    examination = await examine(member.machine.run, place)
+    data = examination.data
+    if isinstance(data, Unknown) and examination.failed_probes - {Probe.LOG}:
+        raise HostFailed(
+            member.name,
+            f"{path} on {member.machine.name} could not be read: {data.why}.",
+            why=f"It may have the newest writes of {member.name}.",
+            remedy=f"Run this again. {IF_SLOW}",
+        )
     return data.value if isinstance(data, Known) else DataReport()
