@@ -55,7 +55,7 @@ def test_a_stopped_cluster_starts_without_a_member_that_has_not_joined(begin):
 
 
 def test_a_restore_names_the_former_host_on_which_an_old_member_runs(begin):
-    user = begin()
+    user = begin(members=1)
     with user.site.editing() as document:
         document["members"][0]["host"] = HOSTS[3]
     freeing, again = followable(user, user.type("restore latest"))

@@ -7,7 +7,7 @@ from etcdpilot.state.generations import KEPT_FILE
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.fatal_changes import WITHIN_THE_WATCH, set_lifetime
 from lab.generators.simulate.second_machine import clone_of, put_in_place
-from lab.generators.simulate.variants import HOSTS, OLD_PATCHED
+from lab.generators.simulate.variants import HOSTS, NEW, OLD, OLD_PATCHED
 from lab.generators.simulate.world.machine import FATAL_OPTION
 from lab.support.extent import long_case
 from tests.simulation.story_steps import must, wait
@@ -202,6 +202,19 @@ def test_a_restore_shows_and_takes_a_higher_quota_only_if_the_backup_needs_it(
     assert ("This applies edits" in said) == (restored != before)
     assert running(user, "quota-backend-bytes") == {"etcd-0": str(restored)}
     assert running(user) == {"etcd-0": None}
+
+
+def test_a_restore_takes_a_newer_release_only_if_the_backup_needs_it(begin, tmp_path):
+    newer = begin(members=1, tls="off", release=NEW)
+    must(newer, f"backup save {tmp_path}/newer.db")
+    user = begin(members=1, tls="off")
+    with user.site.editing() as document:
+        document["etcd"] |= {"version": NEW, "source": {"directory": str(user.site.binaries(NEW))}}
+    must(user, "restore latest")
+    assert user.world.leader.version == OLD
+    said = user.site.must("restore", f"{tmp_path}/newer.db", "--of-another-cluster")
+    assert f"+ etcd.version: {NEW}" in said
+    assert {each.version for each in user.world.processes} == {NEW}
 
 
 def test_an_edit_that_was_taken_back_after_an_interruption_is_not_restored(begin):

@@ -1,11 +1,15 @@
 """A sample of the random sequences, always the same. `lab/bin/simulate` runs more."""
 
+from itertools import pairwise
+
 import pytest
 
 from lab.generators.simulate import advice, commands
 from lab.generators.simulate.copies import draw_copies
-from lab.generators.simulate.drawing import draw, draw_half_done
+from lab.generators.simulate.copy_faults import ALL_DRAFTS
+from lab.generators.simulate.drawing import Action, draw, draw_half_done
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink, story
+from lab.generators.simulate.unsettling import unsettled
 from lab.support.extent import in_turn, long_case, only_long
 
 SEEDS = [
@@ -20,9 +24,18 @@ SEEDS = [
 @pytest.mark.timeout(2400)  # half a minute of processor time, but much more on a busy machine
 def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site, seeds):
     for seed in seeds:
-        run = live(site, draw(seed))
+        sequence = unsettled(draw(seed), seed)
+        run = live(site, sequence)
         if run.ending == FAILED:
-            pytest.fail(story(seed, *shrink(site, draw(seed), run)), pytrace=False)
+            pytest.fail(story(seed, *shrink(site, sequence, run)), pytrace=False)
+
+
+def test_each_command_is_drawn_after_a_pending_edit_and_with_a_failed_probe():
+    sequences = [unsettled(draw(seed), seed) for seed in range(1500)]
+    pairs = [pair for each in sequences for pair in pairwise((Action(""), *each.actions))]
+    expected = {*commands.CHANGING, *commands.MAINTAINING, "repair"}
+    assert expected <= {action.name for before, action in pairs if before.name in ALL_DRAFTS}
+    assert expected <= {action.name for _, action in pairs if action.failed_probe}
 
 
 @only_long

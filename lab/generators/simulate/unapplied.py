@@ -6,6 +6,7 @@ An edit is pending until the user has begun to apply it, or was advised to make 
 
 from typing import NamedTuple
 
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION
 from lab.generators.simulate import in_pods
@@ -91,9 +92,13 @@ def is_file_all_there_is(user):
     """Tell whether the cluster was destroyed, or nothing is left that says what was applied."""
     if user.world.promises.is_destroyed:
         return True
-    may_lack_record = "state lost" in user.notes or user.site.variant.origin != "built"
-    generation = StateFolder(user.site.state).read(GENERATION) if may_lack_record else None
-    return may_lack_record and not (generation and generation.file)
+    if "state lost" not in user.notes and user.site.variant.origin == "built":
+        return False
+    try:
+        generation = StateFolder(user.site.state).read(GENERATION)
+    except EtcdpilotError:  # then no command changes the cluster
+        return False
+    return not (generation and generation.file)
 
 
 class Before(NamedTuple):

@@ -11,16 +11,19 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import urlsplit
 
+from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.pods import amount
 from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.planning.checks.applied_files import is_tunable
 from etcdpilot.planning.checks.new_data import is_too_small
 from etcdpilot.workflows.change.purposes import OF_MACHINE, PendingEdits
 
@@ -53,44 +56,64 @@ class RestoreEdits:
         there, even if the old hosts answer.
         """
         applied, written = pending.applied, pending.written
-        if applied.names <= set(self.lost):  # only new members can be restored
-            return pending.matching(OF_SITE if applied.abilities.needs_host else r"members\b")
-        if not applied.abilities.needs_host:
+        is_elsewhere = {x.host for x in written.members}.isdisjoint(x.host for x in applied.members)
+        if applied.names <= set(self.lost) or (is_elsewhere and applied.abilities.needs_host):
+            keys = OF_SITE if applied.abilities.needs_host else r"members\b"
+            return [edit for edit in pending.matching(keys) if not is_tunable(edit.key)]
+        if applied.pods is not None:
             return pending.matching(OF_NODES) if self.lost else []
-        new_hosts = {member.name: member.host for member in written.members}
-        if set(new_hosts.values()).isdisjoint(member.host for member in applied.members):
-            return pending.matching(OF_SITE)
-        moved = [each.name for each in applied.members if new_hosts.get(each.name) != each.host]
-        gone = await unreachable(applied, [name for name in moved if name not in self.lost])
+        moved = [each.name for each in applied.members if has_other_place(each, written)]
+        if pending.command != "restore" and applied.names <= written.names.intersection(moved):
+            lost = set(moved)  # a recovery is the way to give all members new addresses
+        else:
+            lost = {*self.lost, *await without_place(pending, set(moved) - set(self.lost))}
         newcomers = pending.added
         edits = []
-        for name in moved:
-            if name not in gone and name not in self.lost:
-                continue
-            if name in new_hosts:
-                edits += pending.of_entry(name, OF_MACHINE)
-                continue
-            edits += pending.of_entry(name)
-            if newcomers:
+        for name in (each for each in moved if each in lost):
+            edits += pending.of_entry(name, OF_MACHINE if name in written.names else "")
+            if newcomers and name not in written.names:
                 edits += pending.of_entry(newcomers.pop(0))
         return edits
 
 
-async def unreachable(cluster: ClusterSpec, names: Collection[str]) -> set[str]:
-    """Name those of these members whose hosts cannot be reached."""
-    hosts, failed = hosts_of(cluster), set()
+def has_other_place(member: MemberSpec, written: ClusterSpec) -> bool:
+    """Tell whether the cluster file lacks this member, or gives it another host or peer address."""
+    if member.name not in written.names:
+        return True
+    now = written.member(member.name)
+    before, after = ({urlsplit(url).netloc for url in x.advertise_peer_urls} for x in (member, now))
+    return now.host != member.host or before.isdisjoint(after)
+
+
+async def without_place(pending: PendingEdits, names: Collection[str]) -> set[str]:
+    """Name those of these members whose hosts are unreachable, or have only their new address."""
+    applied, written = pending.applied, pending.written
+    hosts, lost = hosts_of(applied), set()
 
     async def probe(name: str) -> None:
         try:
             await hosts.reach(name)
         except HostFailed:
-            failed.add(name)
+            lost.add(name)
+            return
+        if name not in written.names:
+            return
+        with suppress(HostFailed):
+            host = await driver_of(applied, name, hosts).inspect()
+            own = {address for _, address in host.interface_addresses}
+            if not own & peer_hosts(applied, name) and own & peer_hosts(written, name):
+                lost.add(name)
 
     try:
-        await asyncio.gather(*map(probe, names))
+        await asyncio.gather(*map(probe, sorted(names)))
     finally:
         await hosts.close()
-    return failed
+    return lost
+
+
+def peer_hosts(cluster: ClusterSpec, name: str) -> set[str | None]:
+    """Return the addresses at which the other members call this one."""
+    return {urlsplit(url).hostname for url in cluster.member(name).advertise_peer_urls}
 
 
 def needs_of_pods(pending: PendingEdits) -> list[SettingChange]:

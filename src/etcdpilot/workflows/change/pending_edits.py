@@ -87,7 +87,7 @@ async def basis_for(
     if former is written:
         return Basis(written, applied)
 
-    taken = tuple(await change.applies(PendingEdits(edits, former, written)))
+    taken = tuple(await change.applies(PendingEdits(edits, former, written, change.command)))
     lacking = lacking_keys(written, state, applied)
     taken = tuple(x for x in edits if x in taken or x.key in lacking or is_of_manager(x, written))
     wanted = as_applied(written, state, applied, taken) if taken else former

@@ -35,6 +35,7 @@ class PendingEdits:
     edits: tuple[SettingChange, ...]
     applied: ClusterSpec
     written: ClusterSpec
+    command: str  # that has found them
 
     def matching(self, pattern: str | re.Pattern[str]) -> list[SettingChange]:
         """Return the edits whose keys begin with a match of `pattern`."""
