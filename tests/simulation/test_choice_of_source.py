@@ -117,13 +117,16 @@ def test_a_named_member_is_not_used_silently_beside_a_newer_backup(begin):
     assert has(user, write)
 
 
-def test_a_store_that_cannot_be_read_is_named(begin, monkeypatch):
+def test_a_store_that_cannot_be_read_is_named_and_passed_only_with_consent(begin, monkeypatch):
     user = begin()
     monkeypatch.setattr(
         DirectoryStore, "list", AsyncMock(side_effect=StoreFailed("", "No answer."))
     )
     wipe(user, 1, 2)
-    assert "Not examined: the backup store" in must(user, "recover quorum").text
+    refused = user.type("recover quorum")
+    assert refused.code == 3 and not refused.events("done"), refused.text
+    assert "Could not read the backup store" in refused.text
+    must(user, "recover quorum --accept-data-loss")
 
 
 def test_no_backup_is_offered_if_there_is_none(begin):

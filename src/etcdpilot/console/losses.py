@@ -15,8 +15,10 @@ from etcdpilot.model.losses import (
     LossCause,
     LossReport,
 )
+from etcdpilot.model.reports.conflicts import RecordConflict
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural
 
 
@@ -91,6 +93,18 @@ def loss_document(loss: LossReport, cluster: Selection) -> dict[str, Any]:
         "used": loss.used or None,
         "comparisons": [comparison_document(keys, cluster) for keys in loss.keys],
         "accepting_writes": list(loss.open_ended),
+        "conflicts": [conflict_document(each) for each in loss.conflicts],
+    }
+
+
+def conflict_document(conflict: RecordConflict) -> dict[str, Any]:
+    """Return the JSON of the records in which a member's data differs from another copy."""
+    return {
+        "member": conflict.member,
+        "other": conflict.other,
+        "records": conflict.records,
+        "keys": [printable(key) for key in conflict.keys],
+        "corrected": conflict.is_corrected,
     }
 
 

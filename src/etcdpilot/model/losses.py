@@ -10,6 +10,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.key_counts import KeyCounts
+from etcdpilot.model.reports.conflicts import RecordConflict
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, plural, time_text
 
@@ -148,6 +149,7 @@ class LossReport:
     offers: Mapping[str, Command] = field(default_factory=dict)  # how to use a kept copy, by name
     advises: bool = True  # False: the offers are among the answers of the question
     follows_table: bool = False  # the table of a recovery shows the causes and the copies
+    conflicts: tuple[RecordConflict, ...] = ()  # between the copies that were read
 
     def copy(self, name: str) -> ListedCopy:
         return next(each for each in self.copies if each.name == name)
@@ -186,6 +188,7 @@ class LossReport:
         for why in dict.fromkeys(self.unexamined.values()):
             places = tuple(place for place, own in self.unexamined.items() if own == why)
             yield f"Not searched for copies: {listed(places)}. {why}"
+        yield from (each.sentence for each in self.conflicts)
         yield from (each.wording(is_choice=not self.used) for each in self.keys)
         if self.used and not self.keys and self.is_furthest(self.copy(self.used)):
             yield f"No other copy that was read goes further than {self.used}."

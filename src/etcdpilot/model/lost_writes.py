@@ -19,6 +19,8 @@ class LossKind(Enum):
     UNREAD_LOG = auto()  # raft indexes
     UNPROVEN = auto()  # revisions that a compaction hides
     V2_KEYS = auto()  # keys
+    CONFLICT = auto()  # records that differ from those of another copy
+    UNREAD_COPY = auto()  # revisions that a store or backup may have
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,6 +100,44 @@ def test_a_damaged_record_is_given_up_only_with_the_flag(
     assert recovered(cluster) == KEYS - 1 and "and verified" not in said
 
 
+def test_a_changed_value_is_taken_from_the_backup_and_survivors_that_differ_need_a_name(
+    cluster: Restoring,
+) -> None:
+    def change(name: str, old: bytes, new: bytes) -> None:
+        database = member_of(cluster, name) / "snap" / "db"
+        assert old in database.read_bytes()
+        database.write_bytes(database.read_bytes().replace(old, new))
+
+    def rebuild_from_etcd_0(*more: str, code: int = 0) -> str:
+        result = cluster.run("recover", "quorum", "--yes", *more, code=code)
+        return " ".join((result.out + result.err).split())
+
+    up(cluster, NEWEST)
+    cluster.run("kv", "put", "/bank/alice", "balance=1000")
+    cluster.run("backup", "save")
+    cluster.run("restore", "latest", "--yes")  # afterwards no WAL has the put
+    cluster.run("kv", "put", "/bank/bob", "balance=2000")
+    cluster.run("down", "--yes")
+    lose(cluster, "etcd-2")
+    change("etcd-1", b"balance=2000", b"balance=8000")
+    refused = rebuild_from_etcd_0(code=3)
+    assert "in 1 record: /bank/bob" in refused and "--member etcd-0" in refused
+
+    lose(cluster, "etcd-1")
+    change("etcd-0", b"balance=1000", b"balance=9000")
+    refused = rebuild_from_etcd_0(code=3)
+    assert "in 1 record: /bank/alice" in refused and "balance" not in refused
+    assert "and verified" not in rebuild_from_etcd_0("--accept-data-loss")
+    assert "balance=1000" in cluster.run("kv", "get", "/bank/alice").out
+
+    cluster.run("backup", "save")
+    cluster.run("down", "--yes")
+    lose(cluster, "etcd-1", "etcd-2")
+    change("etcd-0", b"balance=2000", b"balance=8000")
+    assert "/bank/bob" in cluster.run("repair", "--yes", "--rebuild").out
+    assert "balance=2000" in cluster.run("kv", "get", "/bank/bob").out
+
+
 def test_the_log_of_a_member_that_is_left_out_as_damaged_counts_too(cluster: Restoring) -> None:
     """Its database is useless, but no other log has the last write."""
     up(cluster, NEWEST)

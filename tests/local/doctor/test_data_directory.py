@@ -14,6 +14,8 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.etcd.revisions import BUMP
 from lab.generators.salvage.server import EVERY_KEY, Session, running
 from lab.support.extent import long_case, only_long
@@ -102,6 +104,73 @@ def test_a_wrong_backup_is_undone_with_the_printed_command(etcd, data):
     after = served(etcd, data)
     assert (after.keys, after.roles) == (before.keys, before.roles)
     assert list(between.keys) == [b"early"] and after.revision > between.revision
+
+
+def test_an_undo_returns_a_member_to_the_cluster_that_a_rebuild_has_taken_it_from(etcd, data):
+    members = [RawMember(name, etcd, data.parent, *free_ports(2), None) for name in "ab"]
+    initial = ",".join(f"{each.name}={each.peer_url}" for each in members)
+
+    def put_and_list(key):
+        for member in members:
+            member.start(initial)
+        try:
+            session = Session(members[0].client_url)
+            with session.channel:
+                session.call("Put", key=key)
+                return len(session.call("MemberList").members), set(session.content().keys)
+        finally:
+            for member in members:
+                member.kill()
+
+    put_and_list(b"before")
+    rebuilt = repair(data, "--rebuild")
+    os.utime(data, (time.time() - 3600,) * 2)
+    undo = [*printed_way_back(rebuilt.output).restore, "--yes"]
+
+    undone = CliRunner().invoke(main, undo)
+
+    assert undone.exit_code == 0, undone.exception
+    assert put_and_list(b"after") == (2, {b"before", b"after"})
+    assert repair(data, "--rebuild").exit_code == 0
+    os.utime(data, (time.time() - 3600,) * 2)
+    assert "has gone on in that cluster" in CliRunner().invoke(main, undo).exception.why
+
+
+def changed_value(database):
+    database.write_bytes(database.read_bytes().replace(b"47" * 200, b"74" * 200))
+
+
+def changed_key(database):
+    database.write_bytes(database.read_bytes().replace(b"\n\x03/27", b"\n\x03/2x"))
+
+
+def missing_record(database):
+    """Leave out the key /27, as a page does whose last write has never reached the disk."""
+    with BoltFile.open(database) as old:
+        buckets = {each.name: list(old.items(each)) for each in old.buckets()}
+    buckets[b"key"] = [each for each in buckets[b"key"] if b"\n\x03/27" not in each[1]]
+    database.unlink()
+    write_snapshot(database, buckets, with_checksum=False)
+
+
+@pytest.mark.parametrize(
+    "change", [changed_value, long_case(changed_key), long_case(missing_record)]
+)
+def test_damage_that_only_a_backup_shows_is_named_and_corrected(etcd, data, change):
+    filled(etcd, data)
+    assert repair(data, "--rebuild").exit_code == 0  # afterwards no WAL has the puts
+    with running(etcd, data.parent) as (_, session):
+        session.save(backup := data.parent / "backup.db")
+        session.call("Put", key=b"newer")
+        before = session.content()
+    change(data / "member/snap/db")
+
+    refused = repair(data, "--backup", str(backup))
+    done = repair(data, "--backup", str(backup), "--accept-data-loss")
+
+    assert "in 1 record: /" in refused.output and refused.exception.code == "REF-043"
+    assert done.exit_code == 0, done.exception
+    assert served(etcd, data).keys == before.keys
 
 
 def test_a_compressed_snapshot_of_k3s_replaces_older_data_without_a_question(etcd, data):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.recovery.salvage import UNCHECKED
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossCause, LossReport
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
 from etcdpilot.model.units import plural
@@ -22,7 +21,7 @@ class CopyRow:
 
     name: str
     state: str  # runs, no answer, stored or kept
-    data: str  # sound, damaged or not read
+    data: str  # sound, readable (its values are unchecked), damaged or not read
     revision: int | None
     verdict: str = ""  # how it compares with the copy that is used
     raft_index: int | None = None  # only members have this and the counts of keys
@@ -70,13 +69,18 @@ def member_row(member: Survivor, collector: SurvivorCollector, used: Survivor | 
     return CopyRow(
         member.name,
         "runs" if member.running else "no answer",
-        "damaged" if member.name in collector.damaged else "sound",
+        "damaged" if member.name in collector.damaged or member.corrected_by else soundness(member),
         member.source.revision,
         "set aside" if is_given_up else compared(member, used),
         member.index,
         member.certain,
         member.doubtful,
     )
+
+
+def soundness(copy: Survivor) -> str:
+    """Call a copy without known damage sound only if a checksum or another copy confirms it."""
+    return "sound" if copy.are_values_checked else "readable"
 
 
 def compared(member: Survivor, used: Survivor | None) -> str:
@@ -98,7 +102,8 @@ def compared(member: Survivor, used: Survivor | None) -> str:
 
 def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[CopyRow]:
     """List the stored copies, the best first. Those at the end of a long list share a row."""
-    stored, read = collector.stored, {backup.name for backup in collector.backups}
+    stored = collector.stored
+    read = {backup.name: backup for backup in (*collector.backups, *collector.only_compared)}
     own = stored.ranked(used.copy.cluster_id if used else collector.old.id)
     copies = [*own, *(copy for copy in stored.ranked() if copy not in own)]
     shown = [copy for at, copy in enumerate(copies) if at < SHOWN_BACKUPS or copy.name in read]
@@ -111,7 +116,7 @@ def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[Cop
         else:
             behind = used.source.revision - (copy.revision or 0)
             verdict = f"{plural(abs(behind), 'revision')} {'behind' if behind >= 0 else 'ahead'}"
-        data = "sound" if copy.name in read else "not read"
+        data = soundness(read[copy.name]) if copy.name in read else "not read"
         rows.append(CopyRow(copy.name, "stored", data, copy.revision, verdict))
     if rest := [copy.revision or 0 for copy in copies if copy not in shown]:
         rows.append(CopyRow(f"{len(rest)} more", "stored", "not read", max(rest), is_summary=True))
@@ -138,8 +143,8 @@ def warnings_about(
         notes.append(f"{member.name}: its keys are not merged. They will be saved in {path}")
     if used is not None and used.note:
         notes.append(f"{used.name}: {used.note}")
-    if used is not None and used.name in collector.damaged and not used.are_values_checked:
-        notes.append(UNCHECKED)
+    if used is not None and used.source.unchecked and used.source.unchecked not in used.note:
+        notes.append(used.source.unchecked)
     return notes
 
 

@@ -141,6 +141,7 @@ def salvage_document(result: Salvage) -> dict[str, Any]:
             {"kind": x.kind.value, "file": x.file, "what": x.text, "repaired": x.is_repaired}
             for x in result.damage
         ],
+        "compared_with_inputs": result.is_audited,
         "matches_inputs": not result.discrepancies,
         "notes": list(notes_of(result)),
     }

@@ -82,6 +82,11 @@ size=$(stat -c %s -- "$1" 2>/dev/null || echo 0)
 head -c "$2" >>"$1"
 [ "$(stat -c %s -- "$1")" = $((size + $2)) ]
 """
+# $1 the directory with the database of a kept copy, $2 that with its WAL.
+COPY_KEPT = r"""
+mkdir -p -- "$new" && enter
+for each in "$1/db" "$1"/*.snap "$1"/*.snap.db "$2"/*.wal; do [ ! -f "$each" ] || cp -- "$each" .; done
+"""
 # $1 the stamp, $2 the size of the input, then the name and size of each small file in it.
 # The stamp says that all files are complete, so it comes last.
 SEAL = r"""
@@ -109,9 +114,14 @@ put() { [ -n "$volume" ] && ln -fT -- "$@" || mv -fT -- "$@"; } # a link outlast
 old=${volume:-$data}/member.$(cat stamp)
 if [ ! -e moved ]; then
     if [ ! -e "$old" ]; then
-        truncate -s 64000000 -- *.wal # as etcd allocates it
-        chown --reference "$snap" -- db *.snap *.wal
-        [ ! -f "$snap/db" ] || chmod --reference "$snap/db" -- db *.snap *.wal
+        for each in *.wal; do # as etcd allocates it
+            [ "$(stat -c %s -- "$each")" -ge 64000000 ] || truncate -s 64000000 -- "$each"
+        done
+        for each in db *.snap *.snap.db *.wal; do
+            [ -e "$each" ] || continue
+            chown --reference "$snap" -- "$each"
+            [ ! -f "$snap/db" ] || chmod --reference "$snap/db" -- "$each"
+        done
     fi
     mkdir -p -- "$old/snap" "$old/wal"
     # A start in the meantime may have created an empty database.
@@ -125,7 +135,7 @@ if [ ! -e moved ]; then
     chown -h --reference "$snap" -- "$old/snap" "$old/wal" "$old"
     sync -f -- . "$wal" && touch moved && sync -f .
 fi
-for each in db *.snap; do [ ! -e "$each" ] || put "$each" "$snap/$each"; done
+for each in db *.snap *.snap.db; do [ ! -e "$each" ] || put "$each" "$snap/$each"; done
 for each in *.wal; do [ ! -e "$each" ] || put "$each" "$wal/$each"; done
 [ ! -e id ] || tell_chart "$(cat id)"
 [ ! -e record ] || { chown --reference "$snap" record && put record "$data/member/@RECORD@"; }
@@ -264,6 +274,10 @@ class MemberData:
         """Put the files of a rebuild beside the data."""
         with database.open("rb") as file:
             await self.append("db", file)
+        await self.seal(small_files, stamp)
+
+    async def seal(self, small_files: Mapping[str, bytes], stamp: str) -> None:
+        """Add the small files to those that wait beside the data, and mark all as complete."""
         bundle = b"".join(small_files.values())
         sizes = [str(len(bundle))]
         for name, content in small_files.items():

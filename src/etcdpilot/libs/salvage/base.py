@@ -1,13 +1,12 @@
 """An older snapshot of the same cluster, which gives what the database has lost."""
 
 from contextlib import ExitStack
-from itertools import islice
 from pathlib import Path
 
 from etcdpilot.libs.replay.machine import KEY_REQUESTS, UnknownRequest, parts_of, request_in
 from etcdpilot.libs.replay.members import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.database import SalvagedState, state_of
-from etcdpilot.libs.salvage.history import RecordHistory, RecordRow
+from etcdpilot.libs.salvage.history import RecordHistory
 from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.records import RecordReader
 from etcdpilot.libs.salvage.results import Unsalvageable
@@ -18,8 +17,8 @@ from etcdpilot.libs.snapshot.values import Expected, FaultKind
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.wal.entries import WalEntries
 
-COMPARED = 5000  # records that the database has too
-DAMAGED_SHARE = 0.02  # of those, so many may differ in a base of the same cluster
+DAMAGED_SHARE = 0.02  # of the records that both have, so many may differ in the same cluster
+NAMED_KEYS = 10
 
 
 class BaseSnapshot:
@@ -39,8 +38,6 @@ class BaseSnapshot:
         if faults or verdict.snapshot is None:
             raise Unsalvageable(f"the base {path} is not a sound snapshot: {faults[0]}")
         self.has_checksum = all(each.kind is not FaultKind.NO_CHECKSUM for each in verdict.faults)
-        end = (verdict.snapshot.current_revision + 1, 0)
-        own = [x for x in islice(history.between((0, 0), end), COMPARED) if not x.doubt]
         file = DamagedFile(path)
         stack.callback(file.close)
         self.state = read_base(path, file, history)
@@ -51,23 +48,26 @@ class BaseSnapshot:
         is_same = (
             self.is_of_wal if wal else not members or not members.isdisjoint(members_in(self.state))
         )
-        if not self._agrees(history, own, is_same=is_same):
+        self.corrected = 0  # records of the database that differ, and were replaced
+        self.corrected_keys: list[bytes] = []  # of the first ones
+        if not self._agrees(history, is_same=is_same):
             raise Unsalvageable(
                 f"the base {path} is from another cluster, or from before a restore"
             )
 
-    def _agrees(self, history: RecordHistory, own: list[RecordRow], *, is_same: bool) -> bool:
+    def _agrees(self, history: RecordHistory, *, is_same: bool) -> bool:
         """A base with other members can be the snapshot from which the cluster was restored. Then
         it has the same records."""
-        results = []
-        for row in own:
-            if theirs := history.of_base(row.position):
-                results.append(history.content(theirs) == history.content(row))
-            elif row.main > self.state.scheduled:
-                results.append(False)
+        common = 0
+        for key, is_equal in history.replaced_by_base():
+            common += 1
+            self.corrected += not is_equal
+            if not is_equal and len(self.corrected_keys) < NAMED_KEYS:
+                self.corrected_keys.append(key)
+        lone = history.count_not_in_base(self.state.scheduled, self.state.revision)
         if is_same:
-            return results.count(False) <= 1 + DAMAGED_SHARE * len(results)
-        return bool(results) and all(results)
+            return self.corrected + lone <= 1 + DAMAGED_SHARE * (common + lone)
+        return common > 0 and not (self.corrected or lone)
 
     def _fits(self, history: RecordHistory, wal: WalEntries) -> bool:
         """A cluster that is built or restored again can get the same IDs. So the WAL must also have

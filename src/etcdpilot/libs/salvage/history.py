@@ -49,6 +49,7 @@ RawRow = tuple[int, int, bytes, int, int, int, int, int, int, int]
 COLUMNS = ", ".join(RecordRow._fields)
 VALUES = f"INTO records ({COLUMNS}) VALUES ({', '.join('?' * len(RecordRow._fields))})"
 SCHEMA = f"""CREATE TABLE records ({COLUMNS}, is_extra DEFAULT 0, is_of_base DEFAULT 0,
+    own_doubt, own_file, own_start, own_size,  -- of the record that one of the base has replaced
     PRIMARY KEY (main, sub)) WITHOUT ROWID"""
 WITHIN = "(main, sub) >= (?, ?) AND (main, sub) < (?, ?)"
 
@@ -163,17 +164,26 @@ class RecordHistory:
     def overlay(self, rows: Iterable[RawRow]) -> None:
         """Add the records of a base. They replace those that are there; the others are extra."""
         replaced = ", ".join(f"{name} = excluded.{name}" for name in RecordRow._fields[2:])
+        own = ", ".join(f"own_{name} = {name}" for name in ("doubt", "file", "start", "size"))
         marks = "?, " * len(RecordRow._fields)
         self._db.executemany(
-            f"INSERT INTO records VALUES ({marks} 1, 1) "
-            f"ON CONFLICT (main, sub) DO UPDATE SET {replaced}, is_of_base = 1",
+            f"INSERT INTO records ({COLUMNS}, is_extra, is_of_base) VALUES ({marks} 1, 1) "
+            f"ON CONFLICT (main, sub) DO UPDATE SET {replaced}, {own}, is_of_base = 1",
             rows,
         )
 
-    def of_base(self, position: Position) -> RecordRow | None:
-        query = f"SELECT {COLUMNS} FROM records WHERE main = ? AND sub = ? AND is_of_base"
-        row = self._db.execute(query, position).fetchone()
-        return RecordRow._make(row) if row else None
+    def replaced_by_base(self) -> Iterator[tuple[bytes, bool]]:
+        """Yield the key of each undoubted record that a base has too, and whether it is equal."""
+        query = """SELECT key, file, size, start, own_file, own_size, own_start FROM records
+            WHERE own_doubt = 0 ORDER BY main, sub"""
+        for key, *places in self._db.execute(query):
+            yield key, os.pread(*places[:3]) == os.pread(*places[3:])
+
+    def count_not_in_base(self, after: int, upto: int) -> int:
+        """Count the undoubted records of these revisions that the base lacks."""
+        query = """SELECT count(*) FROM records
+            WHERE main > ? AND main <= ? AND NOT is_of_base AND doubt = 0"""
+        return int(self._db.execute(query, (after, upto)).fetchone()[0])
 
     def keep_only_base(self) -> None:
         self._db.execute("DELETE FROM records WHERE NOT is_of_base")

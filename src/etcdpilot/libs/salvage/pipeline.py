@@ -110,7 +110,19 @@ class SalvageWork:
         self._require_own_wal()
         if base is not None:
             self._base = BaseSnapshot(base, self._history, self._state, self._wal, self._stack)
+            self._note_corrections(self._base)
         self._history.index()
+
+    def _note_corrections(self, base: BaseSnapshot) -> None:
+        """Name the keys in which the database contradicts the base."""
+        if not base.corrected:
+            return
+        keys = ", ".join(repr(key)[2:-1] for key in dict.fromkeys(base.corrected_keys))
+        more = ", …" if base.corrected > len(base.corrected_keys) else ""
+        self._report(DamageKind.VALUE, f"has records that differ from the base: {base.corrected}")
+        self._notes.append(
+            f"These keys differ from the base, whose records are used: {keys}{more}."
+        )
 
     def repair(self, *, is_hurried: bool) -> bool:
         """Close as many gaps as possible. A replay from a far origin takes long, so a hurried
@@ -204,6 +216,7 @@ class SalvageWork:
         last = 0 if wal is None else wal.last if uncommitted else min(wal.last, wal.committed)
         audit = Audit(out, report, wal, self._stack, self._passes("checking", self._history.size))
         discrepancies = audit.discrepancies(database, base, last, NAMED_DISCREPANCIES)
+        report = replace(report, is_audited=True)
         if not discrepancies:
             return report
         self._is_damage_hidden = True

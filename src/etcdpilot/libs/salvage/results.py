@@ -84,6 +84,7 @@ class Salvage:
     is_consistent: bool  # it is exactly the state at `revision`, although later ones may be lost
     are_values_checked: bool  # all, by a checksum or the WAL; pages have no checksums
     discrepancies: tuple[str, ...] = ()  # the first that the audit has found; they follow "it"
+    is_audited: bool = False
 
     @property
     def is_sound(self) -> bool:

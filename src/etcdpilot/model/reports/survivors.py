@@ -35,9 +35,16 @@ class Survivor:
     lost: tuple[tuple[int, int], ...] = ()  # ranges of revisions, with both ends
     base: str = ""  # what has filled the gaps of its own data
     is_committed: bool = True  # False: its last entries have no commit mark
-    are_values_checked: bool = True  # by a checksum or the WAL
+    uncommitted: int = 0  # how many those are
+    are_values_checked: bool = True  # by a checksum, the WAL, or another copy
+    corrected_by: str = ""  # the copy whose records have replaced damaged ones
     copy: DataCopy = UNREAD  # the evidence for `compare`
     writes: tuple[KeyValue, ...] = ()  # its newest committed ones, digested
+
+    @property
+    def committed_revision(self) -> int:
+        """Return a revision that is known to be committed. An entry makes at most one."""
+        return max(1, self.source.revision - self.uncommitted)
 
     @property
     def revisions_kept(self) -> int:

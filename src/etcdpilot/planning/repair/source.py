@@ -11,6 +11,7 @@ from itertools import combinations
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.reports.clearance import PlannedLoss
+from etcdpilot.model.reports.conflicts import RecordConflict
 from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways, may_have_forked
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import (
@@ -19,7 +20,7 @@ from etcdpilot.model.reports.sources import (
     rivals_of,
     stored_losses,
 )
-from etcdpilot.model.reports.survivors import Survivor, losses
+from etcdpilot.model.reports.survivors import Survivor, has_majority, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
@@ -40,6 +41,8 @@ class SourceCandidates:
     voters: Mapping[str, Collection[str]] = field(default_factory=dict)  # "": without a member
     v2_keys: Mapping[str, int] = field(default_factory=dict)
     served: Mapping[str, int] = field(default_factory=dict)  # revisions that clients have seen
+    conflicts: Sequence[RecordConflict] = ()
+    unread: Sequence[DataCopy] = ()  # stores and stored copies, each with its `problem`
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,13 +73,14 @@ class SourceDecision:
     given_up: tuple[Survivor, ...] = ()  # those of the others
     lost: tuple[Loss, ...] = ()  # each gap in the keys
     v2_lost: tuple[Loss, ...] = ()
+    doubts: tuple[Loss, ...] = ()  # another copy contradicts `chosen`, or could not be read
     lacks_stored: bool = False  # a stored copy has some of the lost writes
 
     @property
     def loss(self) -> PlannedLoss:
         """Return what this decision gives up, for the gate to compare with the consent."""
         others = tuple(each.copy for each in self.given_up if not each.copy.has_no_write)
-        return PlannedLoss(not self.rivals, others, (*self.lost, *self.v2_lost))
+        return PlannedLoss(not self.rivals, others, (*self.lost, *self.doubts, *self.v2_lost))
 
     @property
     def gives_up(self) -> bool:
@@ -114,12 +118,15 @@ def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     lost = (*losses_in_logs(chosen, decision, read, wish), *in_stores)
     if wish.member is None:
         lost += tuple(hidden_losses(decision.member, read.members))
-    is_file_unused = wish.file and wish.file not in (chosen.name, chosen.base)
+    is_file_unused = wish.file and wish.file not in (chosen.name, chosen.base, chosen.corrected_by)
     if wish.insists or (is_file_unused and (wish.prefers_file or lost)):
         return replace(decision, takes_file=True)
     if not (lost or decision.history):
         lost = losses_of_clients(chosen.source, read.served)
-    return replace(decision, source=chosen.source, lost=lost, lacks_stored=bool(in_stores))
+    doubts = (*conflicts_of(chosen, decision, read), *unread_copies(chosen, decision, read))
+    return replace(
+        decision, source=chosen.source, lost=lost, doubts=doubts, lacks_stored=bool(in_stores)
+    )
 
 
 def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
@@ -255,6 +262,61 @@ def losses_in_stores(
     own = chosen.source.revision  # a backup of this revision may have later users
     uncovered = [each for each in stored if (each.revision or 0) > covered or each.revision == own]
     return tuple(stored_losses(chosen, read.members, uncovered))
+
+
+def conflicts_of(
+    chosen: Survivor, decision: SourceDecision, read: SourceCandidates
+) -> Iterator[Loss]:
+    """Yield a loss for each copy that contradicts `chosen`, unless the evidence settles that.
+
+    A copy with gaps is known to be damaged. Who has named a history has chosen against the others.
+    """
+    with_gaps = {member.name for member in read.members if not member.is_exact}
+    for conflict in read.conflicts:
+        names = {conflict.member, conflict.other}
+        if chosen.name not in names or not conflict.needs_consent:
+            continue
+        (other,) = names - {chosen.name}
+        if not conflict.is_corrected:
+            if decision.history or other in with_gaps:
+                continue
+            sentence = (
+                f"{chosen.name} and {other} differ in {conflict.keys_text}. The cluster would go on with "
+                f"the records of {chosen.name}, which may be the wrong ones."
+            )
+        elif chosen.name == conflict.member:
+            sentence = (
+                f"The data of {chosen.name} seems damaged in {conflict.keys_text}. The cluster gets these records "
+                f"from {other}, and all else up to revision {chosen.source.revision} from {chosen.name}, "
+                "where more may be damaged."
+            )
+        else:
+            sentence = (
+                f"If {other} is not damaged in {conflict.keys_text}, its writes there are lost."
+            )
+        yield Loss(LossKind.CONFLICT, chosen.name, other, ((0, conflict.records),), sentence)
+
+
+def unread_copies(
+    chosen: Survivor, decision: SourceDecision, read: SourceCandidates
+) -> Iterator[Loss]:
+    """Yield a loss for each store or backup that cannot be read, and may go beyond `chosen`.
+
+    None can if the WALs of a majority were read to their ends: these have every acknowledged write.
+    """
+    owner = decision.member.name if decision.member else ""
+    voters = read.voters.get(owner, ())
+    if decision.history or has_majority({**read.logs, **read.logs_left_out}, voters):
+        return
+    revision = chosen.source.revision
+    for copy in read.unread:
+        if copy.revision is None or copy.revision > revision:
+            sentence = (
+                f"Could not read {copy.name}, which may have writes after revision {revision} of "
+                f"{chosen.name}. {copy.problem}"
+            )
+            lost = lacking(chosen.name, revision, copy.name, copy.revision, sentence)
+            yield replace(lost, kind=LossKind.UNREAD_COPY)
 
 
 def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple[Loss, ...]:

@@ -273,14 +273,14 @@ async def loss_by_decision(
     If the user must still choose a history, the histories are compared with each other instead.
     `command_to_use` gives the command that takes a kept copy.
     """
-    serving = survey.accepting_writes()
+    serving, conflicts = survey.accepting_writes(), tuple(collector.conflicts)
     if decision.rivals:
         names = heads_of_histories(decision.rivals)
         if len(names) < 2:
             names = [rival.name for rival in decision.rivals]
         pairs = [(other, kept) for kept, other in permutations(names, 2)]
         report = await survey.report("", pairs, None)
-        return replace(report, open_ended=serving, follows_table=True)
+        return replace(report, open_ended=serving, follows_table=True, conflicts=conflicts)
     used = decision.chosen.name if decision.chosen else ""
     others = heads_of_histories(decision.given_up)
     if decision.takes_file and decision.source and collector.base:
@@ -292,7 +292,7 @@ async def loss_by_decision(
         serving = tuple(name for name in serving if name in given_up)
         others += best_unused_copy(collector, decision, decision.chosen)
     report = await survey.report(used, [(name, used) for name in others], command_to_use)
-    return replace(report, open_ended=serving, follows_table=True)
+    return replace(report, open_ended=serving, follows_table=True, conflicts=conflicts)
 
 
 def best_unused_copy(

@@ -6,6 +6,7 @@ from dataclasses import replace
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import SPLIT_BRAIN, WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
+from etcdpilot.model.lost_writes import LossKind
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.survivors import Survivor
@@ -53,16 +54,16 @@ def loss_refusal(
     remedy = advice_against_loss(collector, decision, wish, options)
     recovery = replace(recovery_command(options, wish.member), again=True)
     what = "The recovery would lose writes that may have been acknowledged."
+    consent = "To recover without these writes, which then remain only in the renamed data:"
+    if decision.doubts and not (decision.lost or decision.v2_lost):
+        what = "The recovery is not known to give the right data."
+        consent = "To accept that, and recover all the same:"
     if not wish.newer:
         what += " Nothing was changed."
     refusal = Refused(
         what,
         why="\n".join(decision.loss.sentences),
-        remedy=Remedy(
-            remedy,
-            "To recover without these writes, which then remain only in the renamed data:",
-            recovery.plus("--accept-data-loss"),
-        ),
+        remedy=Remedy(remedy, consent, recovery.plus("--accept-data-loss")),
         code=WOULD_LOSE_WRITES,
     )
     refusal.recovery, refusal.lost = recovery, decision.loss.writes
@@ -114,6 +115,10 @@ def advice_against_loss(
         unread = (f"  {name}: {why}" for name, why in collector.stored.unexamined.items())
         remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
         remedy = Remedy(remedy, *dict.fromkeys(collector.stored.remedies))
+    for doubt in decision.doubts:
+        if doubt.kind is LossKind.CONFLICT and doubt.copy in collector.stored.copies:
+            restoring = way_to_restore(doubt.copy, collector.stored, options.lost)
+            remedy = Remedy(remedy, f"To go on with only the data in {doubt.copy}:", restoring)
     return remedy
 
 

@@ -3,7 +3,8 @@
 The data of each member is copied and salvaged: its WAL is applied, and damage is repaired where
 that is possible. If every result lacks something, the WAL of a damaged member is also applied to
 the result of another one, and to a backup. The backup with the highest revision is always compared
-with the members: it may go further than all of them, or have another history.
+with the members: it may go further than all of them, or have another history. In the end,
+`cross_check.py` compares all these copies in every record.
 
 Members that run are not stopped. They could also give a snapshot, but that lacks the last
 acknowledged writes: without a majority, a member does not learn that they are committed. It is only
@@ -19,7 +20,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppres
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from etcdpilot.backups.catalogue import manifest_path
+from etcdpilot.backups.catalogue import BACKUP_NAME, manifest_path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, require_sqlite, within
@@ -44,6 +45,7 @@ from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.reports.conflicts import RecordConflict
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.raft_logs import Relation
@@ -66,8 +68,9 @@ from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
-from etcdpilot.state.restores import keep_fetched, recovery_folder
+from etcdpilot.state.restores import keep_fetched, last_restore, recovery_folder
 from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.backup.cross_check import CrossCheck
 from etcdpilot.workflows.backup.member_reading import MemberReading
 from etcdpilot.workflows.backup.survivor_evidence import OldCluster, compare_writes, lost_revisions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -104,6 +107,8 @@ class SurvivorCollector:
     stored: Inventory = field(default_factory=Inventory)
     backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
     usable: list[Survivor] = field(default_factory=list)  # the best snapshot of each member
+    only_compared: list[Survivor] = field(default_factory=list)  # stored copies that are no source
+    conflicts: list[RecordConflict] = field(default_factory=list)
     readings: dict[str, MemberReading] = field(init=False)  # of the running and the stopped
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
@@ -159,6 +164,8 @@ class SurvivorCollector:
             async for activity in self.read_stored():
                 yield activity
             await asyncio.to_thread(self.compare_logs)
+            async for activity in self.cross_check():
+                yield activity
             await asyncio.to_thread(self.compare_keys)
         for name in self.left_out:
             yield f"reading the log of {name}, which is left out"
@@ -236,7 +243,7 @@ class SurvivorCollector:
         This ends once no gap is left, and yields lines of progress.
         """
         for other in sorted(self.usable, key=lambda each: -each.index):
-            base = BackupInput(Path(other.source.path), f"the data of {other.name}")
+            base = as_base(other, f"the data of {other.name}")
             names = []
             for name in self.incomplete:
                 if name != other.name and may_be_base(other, self.logs[name]):
@@ -268,8 +275,9 @@ class SurvivorCollector:
                 backup = await self.open_stored(copy, member)
                 fits = member is None or compare_writes(backup, member) is not Relation.DIFFERS
                 if copy.kind is CopyKind.BACKUP:
-                    file = BackupInput(Path(backup.source.path), copy.name)
-                    async for activity in self.try_base(file, self.incomplete):
+                    async for activity in self.try_base(
+                        as_base(backup, copy.name), self.incomplete
+                    ):
                         yield activity
                 self.backups.append(backup)
                 if (fits or backup.source.revision <= complete_to) and not self.has_gaps:
@@ -294,6 +302,7 @@ class SurvivorCollector:
         """
         async with self.stored.openers[copy.name]() as file:
             terms = replace(TERMS, manifest=file.manifest, without_checksum=not file.manifest)
+            terms = replace(terms, unchecked=file.unchecked)
             source = await restore_source.verify_source(file.path, copy.name, terms, self.floor)
             recovery_folder(self.state)
             name = f"{RECOVERY}/{source.sha256}.stored"
@@ -305,7 +314,8 @@ class SurvivorCollector:
             term, index = member.term, member.index + source.revision - member.source.revision
         source, copy = replace(source, path=str(path)), replace(copy, revision=source.revision)
         note = " ".join(file.notes)
-        return Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
+        backup = Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
+        return replace(backup, are_values_checked=source.has_checksum and not source.unchecked)
 
     async def try_base(self, base: BackupInput, names: Iterable[str]) -> AsyncIterator[str]:
         """Apply the WAL of each named member to the snapshot `base`, until no gap is left.
@@ -351,15 +361,66 @@ class SurvivorCollector:
             log = replace(copy.log, marks={**older.marks, **copy.log.marks})
             self.usable[position] = replace(survivor, copy=replace(copy, log=log))
 
+    async def cross_check(self) -> AsyncIterator[str]:
+        """Compare all copies in every record, and correct the members' damaged ones.
+
+        This yields lines of progress.
+        """
+        for copy in self.further_evidence():
+            yield f"reading {copy.name}"
+            with self.stored.examining(copy.name):
+                self.only_compared.append(await self.open_stored(copy, None))
+        stored = (*self.backups, *self.only_compared)
+        if self.usable and len(self.usable) + len(stored) > 1:
+            yield "comparing the copies in all records"
+        members = {survivor.name: survivor for survivor in self.usable}
+        wals = {name: reading.wal for name, reading in self.readings.items()}
+        check = CrossCheck(members, stored, wals, recovery_folder(self.state), self.verified)
+        if restore := last_restore(self.state):
+            check.origin = restore.source.sha256
+        try:
+            await asyncio.to_thread(check.run)
+        except OSError as error:
+            what = "The copies of the data cannot be compared."
+            raise HostFailed("this machine", what, why=f"{error.strerror}.") from error
+        self.usable, self.conflicts = list(check.members.values()), check.conflicts
+        for conflict in self.conflicts:
+            if conflict.is_corrected:
+                self.note_damage(conflict.member, (f"it has other records than {conflict.other}",))
+
+    def further_evidence(self) -> list[DataCopy]:
+        """Return the stored copies that were not read as a source, but can show damaged values.
+
+        These are the user's file and, without a later backup, the one that the cluster was restored
+        from: a restore keeps the revision of each key.
+        """
+        if all(survivor.are_values_checked for survivor in self.usable):
+            return []
+        names = {self.base.name} if self.base else set()
+        if not self.backups and (restore := last_restore(self.state)):
+            names.add(restore.source.name)
+        names -= {backup.name for backup in self.backups}
+        return [self.stored.copies[name] for name in sorted(names & self.stored.openers.keys())]
+
     def compare_keys(self) -> None:
-        """Note for each snapshot which of the others contain its newest writes."""
+        """Note for each snapshot which of the others contain its newest writes.
+
+        Two exact members whose records contradict each other count as separate histories, so that a
+        person chooses between them.
+        """
         everyone = (*self.usable, *self.backups)
+        exact = {survivor.name for survivor in self.usable if survivor.is_exact}
+        unsettled = ({each.member, each.other} for each in self.conflicts if not each.is_corrected)
+        contradicting = [names for names in unsettled if names <= exact]
 
         def with_samples(own: Survivor) -> Survivor:
             """Return the survivor with a note of which other snapshots have its newest writes."""
-            samples = {
-                other.name: compare_writes(other, own) for other in everyone if other is not own
-            }
+            samples = {}
+            for other in everyone:
+                if {own.name, other.name} in contradicting:
+                    samples[other.name] = Relation.DIFFERS
+                elif other is not own:
+                    samples[other.name] = compare_writes(other, own)
             return replace(own, copy=replace(own.copy, samples=samples))
 
         self.usable = list(map(with_samples, self.usable))
@@ -399,7 +460,22 @@ class SurvivorCollector:
             self.logs_left_out,
             voters,
             {name: x.v2_keys for name, x in self.readings.items() if x.v2_keys is not None},
+            conflicts=self.conflicts,
+            unread=self.unread_copies(),
         )
+
+    def unread_copies(self) -> list[DataCopy]:
+        """Return the stores and backups that could not even be listed with their revisions.
+
+        The name of a damaged backup still tells its revision.
+        """
+        unread = []
+        for name, why in self.stored.unexamined.items():
+            if name not in self.stored.copies and name not in self.stored.no_snapshots:
+                parts = BACKUP_NAME.fullmatch(name)
+                revision = int(parts[2]) if parts else None
+                unread.append(DataCopy(name, "", revision=revision, problem=why))
+        return unread
 
     def voters_by(self, name: str) -> frozenset[str]:
         """Name the voters of the old cluster. Only a subclass reads them from `name`'s data."""
@@ -472,7 +548,8 @@ class SurvivorCollector:
         note = "Its files could not be used completely, so this is its snapshot."
         source = await self.verify(name, path)
         survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
-        return self.with_evidence(replace(survivor, writes=writes))
+        # The SHA-256 of this snapshot is of pages that may have been damaged before.
+        return self.with_evidence(replace(survivor, writes=writes, are_values_checked=False))
 
     @asynccontextmanager
     async def fetching(self) -> AsyncIterator[None]:
@@ -593,8 +670,9 @@ class SurvivorCollector:
             doubtful=result.doubtful,
             lost=lost_revisions(result),
             base=base.name if base else "",
-            are_values_checked=result.are_values_checked,
+            are_values_checked=result.are_values_checked and not (base and base.unchecked),
             is_committed=not result.uncommitted,
+            uncommitted=result.uncommitted,
         )
         await reading.finish_examination()
         # Only committed writes count: those of a deposed leader were replaced by others.
@@ -625,6 +703,14 @@ class SurvivorCollector:
 
     async def verify(self, name: str, path: Path) -> RestoreSource:
         """Verify the snapshot of a member's data, and return it as the source of a restore."""
-        return await asyncio.to_thread(
-            restore_source.verify_source_blocking, path, f"the data of {name}", TERMS, self.floor
-        )
+        return await asyncio.to_thread(self.verified, name, path)
+
+    def verified(self, name: str, path: Path) -> RestoreSource:
+        """Do that in this thread."""
+        return restore_source.verify_source_blocking(path, f"the data of {name}", TERMS, self.floor)
+
+
+def as_base(copy: Survivor, name: str) -> BackupInput:
+    """Return the snapshot of a copy as the base for the WAL of a member."""
+    unchecked = "" if copy.are_values_checked else f"The values in {name} have no checksum."
+    return BackupInput(Path(copy.source.path), name, unchecked=unchecked)

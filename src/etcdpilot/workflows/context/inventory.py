@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, contextmanager
 from dataclasses import dataclass, field
 
-from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.snapshot.bbolt import Corrupt
+from etcdpilot.libs.snapshot.values import FaultKind
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.key_counts import KeyCounts
@@ -36,6 +37,7 @@ class Inventory:
     places: list[str] = field(default_factory=list)  # the stores and folders that were searched
     in_stores: set[str] = field(default_factory=set)  # the names of the backups in a store
     unexamined: dict[str, str] = field(default_factory=dict)  # the reason, by place
+    no_snapshots: set[str] = field(default_factory=set)  # those of them that are other files
     remedies: list[Remedy] = field(default_factory=list)  # what may make those readable
     counted: dict[tuple[str, str], Known[KeyCounts] | Unknown] = field(default_factory=dict)
 
@@ -60,6 +62,8 @@ class Inventory:
         except EtcdpilotError as error:
             self.unexamined[what] = error.summary
             self.remedies.append(Remedy(only_prose(error.advice)))
+            if isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NOT_A_SNAPSHOT:
+                self.no_snapshots.add(what)
         except (OSError, Corrupt, ValueError) as error:
             self.unexamined[what] = f"{str(error) or 'It does not answer'}."
 

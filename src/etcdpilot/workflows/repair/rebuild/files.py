@@ -7,7 +7,13 @@ from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.data_directory.member_data import CLEAR, MemberData, SwapState, new_stamp
+from etcdpilot.hosts.data_directory.member_data import (
+    CLEAR,
+    COPY_KEPT,
+    MemberData,
+    SwapState,
+    new_stamp,
+)
 from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
@@ -20,6 +26,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
+from etcdpilot.workflows.repair.rebuild.kept_files import KeptFiles
 
 Members = Mapping[str, MemberData]
 States = Mapping[str, SwapState]
@@ -35,6 +42,7 @@ class NewCluster:
     peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
     former_ids: tuple[str, ...] = ()  # by which old members are recognised if they return
     left_out: tuple[tuple[str, str], ...] = ()  # their names and client URLs, for the same reason
+    kept: KeptFiles | None = None  # in place of all that: its only member gets these files back
 
 
 async def look(members: Members) -> dict[str, SwapState]:
@@ -138,6 +146,8 @@ async def stage(new: NewCluster, disks: Disks, states: States) -> str:
 
     The cluster and its members get new IDs, which keep members with old data out.
     """
+    if new.kept is not None:
+        return await stage_kept(new.kept, disks, states)
     token, stamp = secrets.token_hex(), new_stamp()
     founders = [
         StoredMember(member_id(urls, token), name, urls, (), False)
@@ -157,4 +167,15 @@ async def stage(new: NewCluster, disks: Disks, states: States) -> str:
         files = raft_files(founder, founders) | {"id": b"%x" % founder.id, **shared}
         uploads.append(disks.members[founder.name].stage(new.database, files, stamp))
     await gather_all(*uploads)
+    return stamp
+
+
+async def stage_kept(kept: KeptFiles, disks: Disks, states: States) -> str:
+    """Copy the files of a kept copy beside the data of its member, and return their stamp."""
+    (member,), stamp = disks.members.values(), new_stamp()
+    await clear(disks.members, states)
+    await disks.require_room(kept.snap / "db")
+    await member.run("writing to", COPY_KEPT, str(kept.snap.absolute()), str(kept.wal.absolute()))
+    written = f"{kept.cluster.cluster_id} {kept.cluster.revision}"
+    await member.seal({"id": b"%x" % kept.member_id, "written": written.encode()}, stamp)
     return stamp

@@ -1,5 +1,6 @@
 """Reads the data for a rebuild in place, decides on its source, checks that, and asks."""
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
@@ -40,6 +41,7 @@ from etcdpilot.workflows.backup.losses import (
     add_survivors,
     loss_by_decision,
     offering_kept_copies,
+    require_named_source,
     with_kept_losses,
 )
 from etcdpilot.workflows.context.copy_sites import CopySite
@@ -51,6 +53,7 @@ from etcdpilot.workflows.repair.rebuild.data_in_use import require_data_in_use
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.kept_files import KeptFiles, files_to_put_back
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.new_cluster import (
     AGAIN,
@@ -63,10 +66,7 @@ from etcdpilot.workflows.repair.rebuild.new_cluster import (
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
 
 DELETE_HISTORY = ("--delete-history",)
-BACK_AMONG_MATES = (
-    "The kept copy is of a cluster with {}. A rebuild does not bring that cluster back. For that, "
-    "rename the present `member` directory instead, and give the kept copy that name."
-)
+WITHOUT_MATES = "The kept copy is of a cluster with {}. A rebuild does not bring that cluster back."
 
 
 @dataclass(frozen=True)
@@ -99,6 +99,8 @@ class Chooser:
     answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
     accepted: tuple[Loss, ...] = ()  # by those answers
     backup: BackupInput | None = None
+    kept: KeptFiles | None = None  # that the member gets back, in place of a rebuild
+    unread: set[str] = field(default_factory=set)  # members whose files may stay unread
     readings: dict[str, EarlierReading] = field(default_factory=dict)
 
     async def choose(self) -> Choice | None:
@@ -114,12 +116,17 @@ class Chooser:
         best = self.decision.member.name if self.decision.member else ""
         stored = survivors.member_list(best)
         peer_urls, left_out = new_members(site, survivors, best, source)
-        if site.rules.is_one_directory and must_go_back(self.run) and not left_out:
-            stored, left_out = mates_in(source, peer_urls)
-            if left_out and not self.has_stopped:
-                self.run.user.tell(BACK_AMONG_MATES.format(listed(left_out)))
+        if site.rules.is_one_directory and must_go_back(self.run) and self.backup:
+            former, mates = mates_in(source, peer_urls)
+            if not self.has_stopped:
+                reading = (self.backup, mates, survivors, self.work)
+                self.kept = await asyncio.to_thread(files_to_put_back, *reading)
+            if not (self.kept or left_out):
+                stored, left_out = former, mates
+                if mates and not self.has_stopped:
+                    self.run.user.tell(WITHOUT_MATES.format(listed(mates)))
         revision = first_revision(survivors, source, has_loss=bool(self.decision.lost))
-        new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls)
+        new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls, kept=self.kept)
         new = with_former_members(new, site, survivors, left_out, stored)
 
         data = new_data(site, survivors, source, peer_urls, has_backup=bool(self.run.backup))
@@ -133,12 +140,8 @@ class Chooser:
         if not self.has_stopped and "room" not in site.rules.without:
             await self.disks.require_room_for(new)
 
-        self.ask(
-            f"{listed(tuple(survivors.members))} will be rebuilt from {source.name} at revision {source.revision}. "
-            "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
-            self.consent_needed(survivors, left_out),
-            survivors.loss,
-        )
+        plan = plan_text(tuple(survivors.members), source, self.kept)
+        self.ask(plan, self.consent_needed(survivors, left_out), survivors.loss)
         return Choice(survivors, new, left_out, stored, data.clients)
 
     @property
@@ -180,8 +183,7 @@ class Chooser:
     async def read(self) -> ForeignSurvivors:
         """Read the data of all members and the user's backup, and return what can be salvaged.
 
-        Unchanged files are fetched and read only once. Raise HostFailed if the files of any member
-        cannot be copied.
+        Unchanged files are fetched and read only once.
         """
         run, site, members = self.run, self.site, {}
         for number, (name, member) in enumerate(site.members.items()):
@@ -200,11 +202,25 @@ class Chooser:
         survivors.base = self.backup
         async for doing in survivors.gather():
             run.user.tell(Remedy(doing), "… ")
-        survivors.require_copies()
+        self.require_copies(survivors)
         for index, survivor in enumerate(survivors.usable):
             runs = survivor.running or survivor.name in site.running
             survivors.usable[index] = replace(survivor, running=runs)
         return survivors
+
+    def require_copies(self, survivors: ForeignSurvivors) -> None:
+        """Raise HostFailed if the files of a member cannot be copied, unless that is accepted.
+
+        --accept-data-loss accepts it only at the first reading, so that the plan shows it.
+        """
+        if not self.has_stopped and ACCEPT_LOSS in self.run.options:
+            self.unread = {name for name, each in survivors.readings.items() if each.copy_error}
+        for name, reading in survivors.readings.items():
+            error = reading.copy_error
+            if error is not None and name not in self.unread:
+                risk = f"To go on without the files of {name}, and lose any writes that only they have:"
+                error.advice = Remedy(error.advice, risk, AGAIN.plus("--accept-data-loss"))
+                raise error
 
     async def snapshot_of(self, name: str) -> Path:
         """Take a snapshot from a running member. After its stop, return the last one."""
@@ -256,7 +272,16 @@ class Chooser:
             refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
             assert survivors.loss is not None
             raise offering_kept_copies(refusal, survivors.loss)
+        self.require_named_backup(survivors)
         return decision.source
+
+    def require_named_backup(self, survivors: ForeignSurvivors) -> None:
+        """Raise Refused if only --accept-data-loss would prefer a snapshot to a newer kept copy."""
+        chosen, run = self.decision.chosen, self.run
+        is_unnamed = chosen is not None and not (chosen.copy.kind.has_log or run.backup)
+        if is_unnamed and ACCEPT_LOSS in run.options and survivors.loss and not self.has_stopped:
+            naming = Remedy("Copy it to this machine, and name it:", AGAIN.plus("--backup FILE"))
+            require_named_source(survivors.loss, naming)
 
     def wish(self, survivors: ForeignSurvivors) -> SourceWish:
         """Return what the user has said about the source: the member to keep, or a snapshot.
@@ -352,9 +377,11 @@ class Chooser:
             needs[REBUILD] = "This makes a new cluster."
             if len(survivors.members) > 1 and not must_go_back(run):
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
-        has_reason = needs or self.decision.lost or survivors.damaged
+        has_reason = needs or self.decision.lost or self.decision.doubts or survivors.damaged
         if not (has_reason or run.backup or REBUILD in run.options):
-            needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
+            needs[DELETE_HISTORY] = (
+                "No damage was found in the data, but its history cannot be kept."
+            )
         if dropped := self.decision.loss.sentences:
             needs[ACCEPT_LOSS] = " ".join(dropped)
             if run.backup and rules.always_needs_option:  # who accepts that expects a new cluster
@@ -386,6 +413,19 @@ class Chooser:
             self.run.answer(replace(question, loss=loss))
             self.answered += missing
             self.accepted = self.decision.loss.writes
+
+
+def plan_text(members: tuple[str, ...], source: RestoreSource, kept: KeptFiles | None) -> str:
+    """Say which data the members get, and what that means for clients."""
+    if kept is not None:
+        return (
+            f"{listed(members)} gets the files of {source.name} back, and returns to its cluster with "
+            f"{listed(kept.mates)}. It serves once that has a quorum. The revision falls, so restart the clients."
+        )
+    return (
+        f"{listed(members)} will be rebuilt from {source.name} at revision {source.revision}. "
+        "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches."
+    )
 
 
 @asynccontextmanager

@@ -274,15 +274,27 @@ async def test_what_naming_a_member_gives_up(change_for, disks, options, questio
     assert asked(run) == questions
 
 
+async def test_a_disk_that_cannot_be_copied_is_passed_only_with_consent(change_for):
+    disks = Disks(uncopied={"m2": HostFailed("h2", "Timeout.")}, logs={"m2": LogEnd()})
+    with pytest.raises(HostFailed, match="Timeout") as failed:
+        await change_for(disks, unattended("--rebuild")).choose()
+    assert LOSS in str(failed.value.advice)
+    assert await change_for(disks, unattended(f"--rebuild {LOSS}")).choose()
+
+
+async def test_a_disk_that_fails_only_after_the_plan_is_not_passed(change_for):
+    disks = Disks()
+    chooser = change_for(disks, unattended(f"--rebuild {LOSS}"))
+    await chooser.choose()
+    chooser.has_stopped, disks.uncopied = True, {"m1": HostFailed("h1", "Timeout.")}
+    with pytest.raises(HostFailed, match="Timeout"):
+        await chooser.choose()
+
+
 @cases(
     "disks, error, text",
     {
         "no data": (Disks([]), Refused, "No data"),
-        "a disk was not copied": (
-            Disks(uncopied={"m2": HostFailed("h2", "Timeout.")}),
-            HostFailed,
-            "Timeout",
-        ),
         "a left-out member runs": (Disks(listed=2), Refused, "m2 is not lost"),
         "one that has joined later runs": (Disks(listed=4), Refused, "m4"),
     },

@@ -1,0 +1,184 @@
+"""Compares the data of each survivor with every other copy that a rebuild has read, in all records.
+
+etcd's pages have no checksums, so a salvage cannot see a changed value, a changed key or a missing
+old record. Another copy can. If a checksum vouches for that copy, its records are taken.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.libs.salvage.common_records import (
+    RecordDifferences,
+    compare_records,
+    write_corrected,
+)
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions, records
+from etcdpilot.libs.snapshot.records import key_value, revision_of
+from etcdpilot.libs.snapshot.samples import newest_writes
+from etcdpilot.libs.varint import varint
+from etcdpilot.libs.wal.entries import WalEntries
+from etcdpilot.model.reports.conflicts import RecordConflict
+from etcdpilot.model.reports.copies import differ_both_ways
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.state.restore_record import RestoreSource
+
+
+@dataclass
+class CrossCheck:
+    """Holds the `members`' snapshots by name. `run` corrects them, and notes the `conflicts`.
+
+    `stored` are the other copies that were read. One of another cluster ID may be the snapshot
+    from which the cluster was restored. `verify` reads the corrected snapshot of a member.
+    """
+
+    members: dict[str, Survivor]
+    stored: Sequence[Survivor]
+    wals: Mapping[str, WalEntries | None]
+    folder: Path
+    verify: Callable[[str, Path], RestoreSource]
+    origin: str = ""  # the SHA-256 of the snapshot that was restored last, if that is known
+    conflicts: list[RecordConflict] = field(default_factory=list)
+    confirmed: dict[str, int] = field(default_factory=dict)  # the revision, by member
+
+    def run(self) -> None:
+        """Compare each pair once: first those in which only one copy is checked, then the others.
+
+        So two members that a backup has corrected no longer differ. Afterwards the source of each
+        member says which of its values remain unchecked.
+        """
+        pairs = list(self.pairs())
+        for name, other in sorted(pairs, key=lambda pair: not self.has_better_evidence(*pair)):
+            self.compare(self.members[name], self.present(other))
+        for name, member in self.members.items():
+            self.members[name] = with_unchecked_values(member, self.confirmed.get(name, 1))
+
+    def pairs(self) -> Iterator[tuple[str, Survivor]]:
+        """Yield each member with each other copy. Of two members, an unchecked one comes first."""
+        members = sorted(self.members.values(), key=lambda each: each.are_values_checked)
+        for place, member in enumerate(members):
+            for other in self.stored:
+                if member.copy.may_share_lineage(other.copy) or not member.are_values_checked:
+                    yield member.name, other
+            for other in members[place + 1 :]:
+                if member.copy.may_share_lineage(other.copy):
+                    yield member.name, other
+
+    def present(self, copy: Survivor) -> Survivor:
+        """Return a copy with the corrections that it has got so far."""
+        return self.members[copy.name] if copy.copy.kind.has_log else copy
+
+    def has_better_evidence(self, name: str, other: Survivor) -> bool:
+        """Tell whether a checksum vouches for the values of `other`, but not for the member's."""
+        member = self.members[name]
+        are_exact = member.is_exact and other.is_exact
+        return are_exact and other.are_values_checked and not member.are_values_checked
+
+    def compare(self, member: Survivor, other: Survivor) -> None:
+        """Compare one pair, correct the member if its data is damaged, and note the result.
+
+        Entries without a commit mark are left out: a later leader may have replaced them.
+        """
+        is_related = member.copy.may_share_lineage(other.copy)
+        are_exact = member.is_exact and other.is_exact
+        if member.source.sha256 == other.source.sha256 and not (member.base or other.base):
+            self.confirmed |= dict.fromkeys((member.name, other.name), member.source.revision)
+            return
+        found = compare_records(
+            Path(member.source.path),
+            Path(other.source.path),
+            upto=min(member.committed_revision, other.committed_revision),
+            must_be_complete=is_related and are_exact,
+            scratch=self.folder,
+        )
+        if not found.count:
+            if is_related and are_exact:
+                self.confirm(member, other, found.upto)
+                self.confirm(other, member, found.upto)
+            return
+        is_damage = self.looks_damaged(member, other, found)
+        if not (is_related or is_damage):  # it is simply the data of another cluster
+            return
+        keys = dict.fromkeys(key for keys in found.keys.values() for key in keys if key)
+        conflict = RecordConflict(member.name, other.name, found.count, tuple(keys))
+        is_proven = is_related or found.agree_afterwards or other.source.sha256 == self.origin
+        if is_damage and is_proven and self.has_better_evidence(member.name, other):
+            self.members[member.name] = self.corrected(member, other, found)
+            has_newer_writes = member.source.revision > other.source.revision
+            is_sure = is_related and found.agree_afterwards and not has_newer_writes
+            conflict = replace(conflict, is_corrected=True, needs_consent=not is_sure)
+            if is_related:
+                self.confirm(member, other, found.upto)
+        self.conflicts.append(conflict)
+
+    def confirm(self, copy: Survivor, other: Survivor, upto: int) -> None:
+        """Note that `other` confirms the keys up to this revision, unless it has compacted it.
+
+        Without a checksum it confirms nothing if one of the two may be made from the other.
+        """
+        if (copy.base or other.base) and not other.are_values_checked:
+            return
+        with BoltFile.open(Path(other.source.path)) as database:
+            has_all = read_revisions(database).compacted <= upto
+        if has_all:
+            self.confirmed[copy.name] = max(upto, self.confirmed.get(copy.name, 0))
+
+    def looks_damaged(self, member: Survivor, other: Survivor, found: RecordDifferences) -> bool:
+        """Tell whether the member's records can be damaged ones, and not writes of its own."""
+        is_related = member.copy.may_share_lineage(other.copy)
+        if not found.may_be_damage or (is_related and differ_both_ways(member.copy, other.copy)):
+            return False
+        if found.has_lone and not found.agree_afterwards:
+            return False
+        return not has_put_of(self.wals.get(member.name), member, found)
+
+    def corrected(self, member: Survivor, right: Survivor, found: RecordDifferences) -> Survivor:
+        """Write the member's snapshot again, with the records of the `right` copy."""
+        out = self.folder / f"{member.name}-corrected-{len(self.conflicts)}.db"
+        out.unlink(missing_ok=True)
+        with writing(out):
+            write_corrected(Path(member.source.path), Path(right.source.path), found.keys, out)
+        with BoltFile.open(out) as database:
+            writes = newest_writes(database) if member.is_committed else member.writes
+            certain = live_count(database) - member.doubtful if found.has_lone else member.certain
+        source = self.verify(member.name, out)
+        return replace(
+            member, source=source, writes=writes, certain=certain, corrected_by=right.name
+        )
+
+
+def has_put_of(wal: WalEntries | None, member: Survivor, found: RecordDifferences) -> bool:
+    """Tell whether a member's WAL, which has checksums, has the put of one of these records."""
+    if wal is None:
+        return False
+    requests = []
+    with BoltFile.open(Path(member.source.path)) as database:
+        for position in found.keys:
+            revision, _ = revision_of(position)
+            for name, content in records(database, revision - 1, revision):
+                if name == position:
+                    put = key_value(content)
+                    requests.append(put_request(put.key, put.value))
+    entries = wal.between(0, wal.last)
+    return any(request in entry.data for entry in entries for request in requests)
+
+
+def put_request(key: bytes, value: bytes) -> bytes:
+    """Return how etcd's PutRequest begins in a WAL, also inside a transaction."""
+    start = b"\x0a" + varint(len(key)) + key
+    return start + b"\x12" + varint(len(value)) + value if value else start
+
+
+def with_unchecked_values(member: Survivor, confirmed: int) -> Survivor:
+    """Return the member with a sentence about its values that nothing has confirmed, if any."""
+    if member.are_values_checked or confirmed >= member.source.revision:
+        return replace(member, are_values_checked=True)
+    start = f"The values in the data of {member.name} have no checksum"
+    unchecked = f"{start}, and no other copy could confirm all of them."
+    if confirmed > 1:
+        unchecked = f"{start}. Another copy confirms them only up to revision {confirmed}."
+    return replace(member, source=replace(member.source, unchecked=unchecked))
