@@ -9,11 +9,13 @@ from etcdpilot.model.code_names import (
     NO_QUORUM,
     UNREACHABLE_FROM_HERE,
 )
+from etcdpilot.model.etcd.agreement import own_failures
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.next_step import Question, Repair
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import kind_of, merged
+from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.next_step import answers_in
 
@@ -69,6 +71,18 @@ def show_doubts(diagnosis: Diagnosis, run: RepairRun, without: Collection[Findin
             run.user.show_finding(finding)
     for gap in diagnosis.evidence.unseen_certificates:
         run.user.tell(f"Not checked: {gap}")
+
+
+def why_uncompared(diagnosis: Diagnosis) -> str:
+    """Say whose keys a diagnosis has not compared with the others', or return an empty text."""
+    voters = [member for member in diagnosis.evidence.members if member.is_voter]
+    unread = own_failures({member.name: member.hash for member in voters})
+    if len(voters) < 2 or not unread:
+        return ""
+    reasons = "; ".join(dict.fromkeys(each.why for each in unread.values()))
+    return (
+        f"No fault was found, but the keys of {listed(tuple(unread))} were not compared: {reasons}."
+    )
 
 
 def is_doubt(finding: Finding) -> bool:
