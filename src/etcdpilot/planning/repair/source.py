@@ -118,7 +118,9 @@ def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     lost = (*losses_in_logs(chosen, decision, read, wish), *in_stores)
     if wish.member is None:
         lost += tuple(hidden_losses(decision.member, read.members))
-    is_file_unused = wish.file and wish.file not in (chosen.name, chosen.base, chosen.corrected_by)
+    used = {chosen.name, chosen.base}
+    used |= {chosen.corrected_by} & {backup.name for backup in read.backups}
+    is_file_unused = wish.file and wish.file not in used
     if wish.insists or (is_file_unused and (wish.prefers_file or lost)):
         return replace(decision, takes_file=True)
     if not (lost or decision.history):

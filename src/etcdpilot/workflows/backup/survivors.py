@@ -394,10 +394,9 @@ class SurvivorCollector:
         These are the user's file and, without a later backup, the one that the cluster was restored
         from: a restore keeps the revision of each key.
         """
-        if all(survivor.are_values_checked for survivor in self.usable):
-            return []
-        names = {self.base.name} if self.base else set()
-        if not self.backups and (restore := last_restore(self.state)):
+        is_unchecked = not all(survivor.are_values_checked for survivor in self.usable)
+        names = {self.base.name} if self.base and (is_unchecked or self.base.unchecked) else set()
+        if is_unchecked and not self.backups and (restore := last_restore(self.state)):
             names.add(restore.source.name)
         names -= {backup.name for backup in self.backups}
         return [self.stored.copies[name] for name in sorted(names & self.stored.openers.keys())]
