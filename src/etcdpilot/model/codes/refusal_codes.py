@@ -266,7 +266,8 @@ REFUSALS: dict[str, Explanation] = {
     ),
     "REF-043": Explanation(
         "A recovery or a start would lose writes",
-        "A member has writes that the chosen data lacks, or there is no room for a copy of data that could not be compared.",
+        "A member has writes that the chosen data lacks, or there is no room for a copy of data that could not be compared. "
+        "Or another copy contradicts that data, or may be newer and cannot be read.",
         "They may have been acknowledged.",
         "Choose the newer data, make room, or pass `--accept-data-loss`.",
     ),
@@ -353,7 +354,8 @@ REFUSALS: dict[str, Explanation] = {
     ),
     "REF-054": Explanation(
         "`undo` has no data to go back to",
-        "The event was a rejoin or a correction, which replaced no data of the cluster, or its kept copies are gone.",
+        "The event was a rejoin or a correction, which replaced no data of the cluster, or its kept copies are gone. "
+        "With `--data-dir`, the member may also be unable to return to its cluster with the kept files.",
         "Nothing was changed.",
         "`etcdpilot undo --list` shows all events. `etcdpilot backup list` also shows the backups.",
     ),
