@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from lab.generators.simulate.site import AUTH
 from lab.generators.simulate.terminal import CLUSTER
-from lab.generators.simulate.variants import RELEASES
+from lab.generators.simulate.variants import NEW, RELEASES
 from lab.generators.simulate.world import raft
 from lab.generators.simulate.world.store import User
 
@@ -105,7 +105,8 @@ def draft(user, subject, pick):
         etcd, auth = document["etcd"], document.get("auth")
         match subject:
             case "release":
-                etcd["version"] = RELEASES[1 + pick % 2]
+                is_new = etcd["version"] >= NEW  # downgrades to another line are not simulated
+                etcd["version"] = RELEASES[(2 if is_new else 1) + pick % 2]
                 if "source" in etcd:
                     etcd["source"] = {"directory": str(site.binaries(etcd["version"]))}
             case "option":

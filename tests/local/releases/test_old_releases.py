@@ -115,6 +115,7 @@ def test_nothing_changes_if_a_release_or_an_option_is_missing_further_on(cluster
     refused = cluster.run("upgrade", "3.6", *all_directories()[2:], "--yes", code=3).err
     assert "also needs etcd 3.2." in refused and cluster.file.read_text() == text
     cluster.file.write_text(text := set_option(text, "log-package-levels", "etcdmain=INFO"))
+    cluster.run("apply", "--yes")
     refused = cluster.run("upgrade", "3.6", *all_directories(), "--yes", code=2).err
     assert "log-package-levels" in refused and cluster.file.read_text() == text
     assert releases(cluster) == {ETCD_3_1.version}

@@ -5,13 +5,14 @@ from dataclasses import dataclass
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
 from etcdpilot.hosts.data_directory import data_files, disk_room, kept_folders
 from etcdpilot.hosts.data_directory.data_start import DATA_START
-from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
+from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.observing.probes.from_hosts import KNOCK
 
 # What fails with each: scripts and methods of a host, or calls of etcd's API.
 PROBES = {
     "the look at the host": ("look",),
-    "reading its log": (EXAMINE, GLANCE, READ_JOURNAL, RECENT_JOURNAL),
+    "reading its log": (GLANCE, READ_LOG, READ_JOURNAL, RECENT_JOURNAL),
+    "examining its files": (EXAMINE,),
     "reading its data": (data_files.LIST, READ_BLOCKS, DATA_START, kept_folders.SEARCH_KEPT),
     "measuring its disk": (disk_room.MEASURE,),
     "fetching a file": ("fetch",),

@@ -120,6 +120,8 @@ def in_force(applied: AppliedFile, file: Settings) -> Settings:
         value = file.get(edit.key)
         if value == edit.before or (value != edit.after and is_tunable(edit.key)):
             settings[edit.key] = edit.before
+        elif edit.key.endswith(".retire"):  # a move that is taken back retires the new member
+            settings[edit.key] = value
     return {key: value for key, value in settings.items() if value is not None}
 
 
