@@ -64,12 +64,12 @@ REPLACE = "member replace etcd-1 --allow-reduced-redundancy"
 @pytest.mark.parametrize("refused", ["pod", "volume"])
 def test_a_working_member_is_not_removed_for_a_successor_that_is_refused(begin, refused):
     user = begin(in_pods=True)
-    running, file = list(user.world.processes), user.site.read()
-    hard = {"requests.cpu": "399m"} if refused == "pod" else {"persistentvolumeclaims": "3"}
-    set_quota(user.world.kubernetes.objects, hard)
     ask_for(user, requests={"cpu": "200m"})
+    assert user.type("apply").code == 0, user.transcript[-1]
+    running = list(user.world.processes)
+    hard = {"requests.cpu": "599m"} if refused == "pod" else {"persistentvolumeclaims": "3"}
+    set_quota(user.world.kubernetes.objects, hard)
     assert f"would refuse the next {refused} of etcd-1" in user.type(REPLACE).text
-    user.site.write(file)
     set_quota(user.world.kubernetes.objects, {"pods": "3", "persistentvolumeclaims": "4"})
     assert user.type("apply").code == 0, user.transcript[-1]
     assert list(user.world.processes) == running

@@ -19,9 +19,10 @@ def test_a_member_is_replaced_although_the_removal_of_another_waits(begin, loss)
     user = begin()
     fault(user, loss, 0)
     edit(user, "members", 1)
-    refused = user.type(f"member replace etcd-0 {HOSTS[3]}")
-    assert refused.code == 3 and "etcd-1 would leave" in refused.text
+    assert user.type(f"member replace etcd-0 {HOSTS[3]}").code == 0, user.transcript[-1]
     assert len(voters(user)) == len(user.world.processes) == 3
+    refused = user.type("apply")
+    assert refused.code == 3 and "etcd-1 would leave" in refused.text
     assert user.type_literally(followable(user, refused)[0]).code == 0, user.transcript[-1]
     assert voters(user) == ["etcd-0", "etcd-2"]
 
@@ -30,8 +31,9 @@ def test_a_lost_member_is_removed_although_the_removal_of_another_waits(begin):
     user = begin(members=5)
     fault(user, "lose", 0)
     edit(user, "members", 1)
-    refused = user.type("member remove etcd-0")
+    assert user.type("member remove etcd-0").code == 0, user.transcript[-1]
     assert voters(user) == ["etcd-1", "etcd-2", "etcd-3", "etcd-4"]
+    refused = user.type("apply")
     assert user.type_literally(followable(user, refused)[0]).code == 0, user.transcript[-1]
     assert voters(user) == ["etcd-2", "etcd-3", "etcd-4"]
 
@@ -113,17 +115,13 @@ def test_a_restart_that_needs_a_lost_member_suggests_its_replacement(begin):
 @pytest.mark.parametrize(
     ("section", "key", "new"), [("tls", "mode", "off"), ("etcd", "version", "3.4.23")]
 )
-def test_a_change_that_blocks_a_replacement_is_named_with_its_old_value(begin, section, key, new):
+def test_a_change_that_cannot_be_applied_does_not_block_a_replacement(begin, section, key, new):
     user = begin()
     fault(user, "lose", 0)
     with user.site.editing() as document:
-        old = document.setdefault(section, {}).get(key, "mutual")
-        document[section][key] = new
-    replace = f"member replace etcd-0 {HOSTS[3]}"
-    assert user.type(replace).error["facts"]["present"][f"{section}.{key}"] == old
-    with user.site.editing() as document:
-        document[section][key] = old
-    assert user.type(replace).code == 0, user.transcript[-1]
+        document.setdefault(section, {})[key] = new
+    assert user.type(f"member replace etcd-0 {HOSTS[3]}").code == 0, user.transcript[-1]
+    assert len(voters(user)) == 3 and user.site.read()[section][key] == new
 
 
 @pytest.mark.parametrize("loss", ["lose", pytest.param("wipe", marks=only_long)])

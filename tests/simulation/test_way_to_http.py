@@ -25,11 +25,20 @@ def test_apply_renews_expired_certificates_and_finishes_the_change(begin, restar
     assert why_unhealthy(user) == ""
 
 
-@pytest.mark.parametrize("command", ["upkeep run --only certificates", "pki renew", "pki rescue"])
-@pytest.mark.parametrize("days", [300, 400])
-def test_certificates_are_renewed_while_the_change_waits(begin, command, days):
+@pytest.mark.parametrize(
+    ("command", "days", "restarts"),
+    [
+        ("upkeep run --only certificates", 300, 0),
+        ("upkeep run --only certificates", 400, 0),
+        ("pki renew", 300, 0),
+        ("pki renew", 400, 1),
+        ("pki rescue", 300, 1),
+        ("pki rescue", 400, 0),
+    ],
+)
+def test_certificates_are_renewed_while_the_change_waits(begin, command, days, restarts):
     user = begin(consumers=True)
-    begin_change(user, 0)
+    begin_change(user, restarts)
     wait(user, days)
     result = user.type(command)
     assert result.code == 0, result.text

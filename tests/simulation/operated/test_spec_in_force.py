@@ -59,3 +59,15 @@ def test_the_recipient_of_a_refused_spec_stays_in_force(owner):
     owner.round(after=3600)
     assert f"still encrypted to {key}." in owner.status["problems"][0]["what"]
     assert list((owner.site.home / "bucket").rglob("*.age"))
+
+
+def test_a_restore_brings_back_the_members_that_ran_and_not_those_of_a_waiting_spec(owner):
+    first = owner.status["clusterID"]
+    for member in range(3):
+        happen(owner, "wipe", member)
+    owner.edit(mistake={"members": 1})
+    for name in ("request", "approve"):
+        happen(owner, name)
+        owner.round()
+    assert owner.status["clusterID"] != first
+    assert any("restored keys of etcd-0, etcd-1 and etcd-2" in line for line in owner.transcript)
