@@ -76,7 +76,7 @@ def is_named_for_all_members_without_any_log(site, unit):
         for host in site.hosts:
             host.run(f"rm {failing}")
     typos = [each for each in findings if "listen-peer-url " in each["what"]]
-    assert sorted(each["where"] for each in typos) == [site.named(number) for number in (0, 1, 2)]
+    assert [each["where"] for each in typos] == ["infra1, infra2 and infra3"]
     assert {each["severity"] for each in typos} <= {"error", "critical"}
 
 

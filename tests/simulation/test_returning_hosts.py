@@ -123,3 +123,18 @@ def test_a_restore_stops_the_old_members_before_the_new_ones_start(user):
     assert len(user.world.leaders) == 1
     settle(user)
     assert why_unhealthy(user) == ""
+
+
+def test_pods_on_lost_nodes_stay_down_when_those_boot_after_a_recovery(begin):
+    user = begin(in_pods=True)
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    assert user.type(RECOVER).code == 0
+    bring_back(user, [each for each in user.world.machines.values() if not each.is_reachable])
+    user.world.pass_time(60)
+    user.world.settle()
+    assert len(user.world.leaders) == len(list(user.world.processes)) == 1
+    diagnosis = user.type("doctor").text
+    assert "CLU-027" in diagnosis and "etcdpilot repair" in diagnosis
+    assert user.type("repair --yes").code == 0, user.transcript[-1]
+    assert why_unhealthy(user) == ""

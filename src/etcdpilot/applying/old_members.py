@@ -15,7 +15,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, EtcdpilotError, HostFailed, Refused, StalePlanError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.member_refs import earlier
+from etcdpilot.model.member_refs import earlier, plain_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
@@ -55,6 +55,20 @@ async def inspect_hosts(restore: Restore, context: StepContext) -> Hosts:
     names = [member.name for member in (*context.wanted.members, *context.wanted.former)]
     hosts = await gather_all(*map(inspect, names))
     return {name: host for name, host in zip(names, hosts, strict=True) if host is not None}
+
+
+async def bar_lost_members(restore: Restore, context: StepContext) -> None:
+    """Keep the members that are left out from forming the old cluster again.
+
+    Once the restore has started, they may have rejoined. A restored successor is spared too,
+    because it has the objects of the member that it replaces.
+    """
+    if restore.started:
+        return
+    names = (member.name for member in (*context.wanted.members, *context.wanted.former))
+    lost = (name for name in names if name in restore.lost)
+    barred = (name for name in lost if plain_name(name) not in restore.members)
+    await gather_all(*(context.driver(name).bar_old_data() for name in barred))
 
 
 def with_old_data(hosts: Hosts, restore: Restore, context: StepContext) -> Hosts:

@@ -19,6 +19,7 @@ from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.new_services import return_to_own_units
 from etcdpilot.applying.old_members import (
     Hosts,
+    bar_lost_members,
     inspect_hosts,
     last_term,
     refuse_strays,
@@ -340,6 +341,7 @@ async def start_restored(step: StartMembers, context: StepContext) -> None:
     await require_no_newer_writes(hosts, restore, context)
     if restore.auth is not None and context.connection.lacks_password:
         await context.reconnect()  # root's first password may be that of this restore
+    await bar_lost_members(restore, context)
     note_restore(context.state, restore.with_logs(None).moved_on())
     try:
         await start(step, context, hosts)

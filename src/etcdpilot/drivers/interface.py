@@ -81,6 +81,13 @@ class Driver(ABC):
         """A learner has answered with these IDs, and is about to be promoted."""
         return
 
+    async def bar_old_data(self) -> None:
+        """Keep a member that a restore leaves out from starting when its machine returns.
+
+        On a host, its own guard does that by asking its former peers.
+        """
+        return
+
     async def previous(self, coming: FileToWrite) -> FileToWrite | None:
         """What undoes the writing of this file; None if it is new."""
         try:

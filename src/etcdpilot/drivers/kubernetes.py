@@ -247,6 +247,13 @@ class KubernetesDriver(PodData):
     async def before_voting(self, cluster_id: str, member_id: str) -> None:
         await self._note_owner(await self.objects_to_change(), cluster_id, member_id)
 
+    async def bar_old_data(self) -> None:
+        """The kubelet reads the ConfigMap at every start. A rejoin writes it again."""
+        found = await self.objects_to_change()
+        if found.settings is not None:
+            data = data_of(found.settings) | pods.REPLACED
+            await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": data})
+
     async def _note_owner(self, found: MemberObjects, cluster_id: str, member_id: str) -> None:
         """Turn on the guard. Only then does the member get clients, and count for the budget."""
         claim, pod = found.claim, found.pod

@@ -48,6 +48,11 @@ BOOTSTRAP = ("initial-cluster", "initial-cluster-state", "initial-cluster-token"
 # The guard. etcd reads `initial-cluster` only if it has no WAL, and then ends with this text.
 NO_DATA = "etcdpilot-keeps-this-member-down-because-it-has-lost-its-data"
 GUARDED = {"initial-cluster": f"guard={NO_DATA}", "initial-cluster-state": "existing"}
+# For a member that a restore has left out. etcd checks this value at every start, and quotes it.
+REPLACED = {
+    "initial-cluster-state": "etcdpilot-keeps-this-member-down-because-its-cluster-was-replaced. "
+    "To let it start all the same, set initial-cluster-state to existing in its ConfigMap"
+}
 
 CONTAINER_SECURITY: Document = {
     "allowPrivilegeEscalation": False,

@@ -10,7 +10,7 @@ import pytest
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.observing.starts.causes import explained
 from etcdpilot.rendering.options import variable
-from etcdpilot.rendering.pods import GUARDED
+from etcdpilot.rendering.pods import GUARDED, REPLACED
 from lab.support.etcd_versions import Etcd, every_line
 from lab.support.local.raw_etcd import TIMERS, free_ports
 from lab.support.waits import until
@@ -43,6 +43,8 @@ def test_a_guarded_member_starts_only_with_its_wal(etcd: Etcd, tmp_path: Path) -
     assert explained((tmp_path / "log").read_text().splitlines()).fault is StartFault.LOST_DATA
 
     assert serves(etcd, tmp_path, ports, {})
+    assert not serves(etcd, tmp_path, ports, GUARDED | REPLACED)
+    assert explained((tmp_path / "log").read_text().splitlines()).fault is StartFault.FOREIGN_DATA
     assert serves(etcd, tmp_path, ports, GUARDED)
 
     (tmp_path / "data/member/wal").rename(tmp_path / "wal")

@@ -191,6 +191,8 @@ class Machine:
         for argument in unit.arguments:
             name, has_value, value = argument.lstrip("-").partition("=")
             options[name] = value if has_value else "true"
+        if (state := options.get("initial-cluster-state", "new")) not in ("new", "existing"):
+            raise StartFailed(f'invalid value "{state}" for ETCD_INITIAL_CLUSTER_STATE')
         for name, path in options.items():
             if name.endswith(("cert-file", "key-file", "ca-file")) and path not in self.files:
                 raise StartFailed(f"open {path}: no such file or directory")
@@ -204,7 +206,7 @@ class Machine:
         return process
 
     def guard(self, path, marker, member):
-        """Decides like guard.sh."""
+        """Decides like guard.sh when no former peer answers, which is the worst case."""
         identity = json.loads(self.read(marker) or "{}").get("wal_identity", "")
         data = self.data.get(path)
         if data is None and identity.startswith("08"):
