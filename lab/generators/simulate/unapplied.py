@@ -85,7 +85,9 @@ def is_purpose(user, name, words, subject):
     hosts = {each["name"]: each["host"] for each in user.members}
     if name in RESTORES:  # lost members stay out, and new ones take their places
         return any(not each.is_reachable for each in user.world.machines.values())
-    return member in words or (name == "migrate" and hosts.get(member) in words)
+    if name == "migrate":  # members join on the named hosts, and all others leave
+        return member not in hosts or hosts[member] in words
+    return member in words
 
 
 def is_file_all_there_is(user):
