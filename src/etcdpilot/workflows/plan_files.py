@@ -32,6 +32,7 @@ from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import drop_proposal
 from etcdpilot.workflows.change.interface import Change, Origin
+from etcdpilot.workflows.change.other_identity import require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed
 from etcdpilot.workflows.commands import changes
@@ -90,6 +91,7 @@ async def make_plan(
         context.waived = waived
         change = changes.apply()
         found = await if_current(context, plan_if_allowed(context, change))
+        await require_known_identity(context)
         found = await change.with_retention(context, found)
         if is_saved and not context.identity.formed:
             cluster_context.keep_assumed(context, "plan --out")

@@ -25,7 +25,7 @@ from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal
-from etcdpilot.workflows.change.other_identity import outdated_before_errors
+from etcdpilot.workflows.change.other_identity import outdated_before_errors, require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
 from etcdpilot.workflows.change.plan_loop import (
     Stage,
@@ -171,6 +171,7 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
         context.waived = change.waived
         planning = plan_if_allowed(context, file.limiting(change))
         plan = await if_current(context, planning, file.users_file)
+        await require_known_identity(context)
         plan = await change.with_retention(context, plan)
         if dialog is not None:
             dialog.show_plan(plan)

@@ -59,6 +59,12 @@ async def outdated_identity(context: ClusterContext) -> Outdatedness | None:
             )
 
 
+async def require_known_identity(context: ClusterContext) -> None:
+    """Raise Outdated if the members have answered with an ID that the state is too old to know."""
+    if outdated := await outdated_identity(context):
+        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
+
+
 @asynccontextmanager
 async def outdated_before_errors(context: ClusterContext) -> AsyncIterator[None]:
     """Turn an error in the block into Outdated, if the members have an ID that is new to us."""
@@ -67,7 +73,5 @@ async def outdated_before_errors(context: ClusterContext) -> AsyncIterator[None]
     except (Busy, NotInCharge, Outdated):
         raise
     except EtcdpilotError:
-        outdated = await outdated_identity(context)
-        if outdated is None:
-            raise
-        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
+        await require_known_identity(context)
+        raise

@@ -14,7 +14,6 @@ from etcdpilot.diagnosing.cluster_state import refusal_finding
 from etcdpilot.diagnosing.new_hosts.machines import host_findings
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.setup import measurements
-from etcdpilot.model.errors import Outdated
 from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostConditions, HostReport, Link
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.observing.names import host_of
@@ -23,7 +22,7 @@ from etcdpilot.observing.probes import open_ports
 from etcdpilot.planning.checks.systems import unfit_system_refusals
 from etcdpilot.workflows.change.bootstrap import settle_bootstrap
 from etcdpilot.workflows.change.operations import plan_from_inputs
-from etcdpilot.workflows.change.other_identity import outdated_identity
+from etcdpilot.workflows.change.other_identity import require_known_identity
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
 from etcdpilot.workflows.change.preconditions import (
     CheckedHosts,
@@ -47,8 +46,7 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     """
     await settle_bootstrap(context)
     wanted, inputs = context.wanted, await look_at_whole_cluster(context)
-    if outdated := await outdated_identity(context):  # all hosts would seem to be another's
-        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
+    await require_known_identity(context)  # or all hosts would seem to be another cluster's
     # The plan refuses only hosts that it would change.
     refusals = (
         *plan_from_inputs(context, inputs).refusals,
