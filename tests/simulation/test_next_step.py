@@ -108,7 +108,8 @@ def test_a_member_is_replaced_whose_pod_is_being_evicted_from_a_silent_node(begi
     user = broken(begin(in_pods=True), "lose")
     edit(user, "option", 0)
     user.world.pass_time(400)
-    assert user.type("member replace etcd-0").code == 0, user.transcript[-1]
+    for command in ("member replace etcd-0", "apply"):
+        assert user.type(command).code == 0, user.transcript[-1]
     assert why_unhealthy(user) == ""
 
 
@@ -224,6 +225,7 @@ def test_a_member_that_runs_after_many_crashes_is_restarted_if_the_user_agrees(b
 def test_a_refused_member_add_does_not_suggest_to_remove_that_member(begin):
     user = begin(tls="off")
     user.site.write(user.site.read() | {"tls": {"mode": "mutual"}})
+    user.type("apply", killed_at="restart etcd")
     error = user.type(f"member add etcd-3 {HOSTS[3]}").error
     assert [each["line"] for each in error["commands"]] == ["etcdpilot apply"]
 

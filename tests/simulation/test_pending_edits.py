@@ -165,6 +165,16 @@ def test_a_command_leaves_the_edits_that_are_not_its_purpose_to_apply(begin, com
     assert not any(running(user, "cert-file").values())
 
 
+@pytest.mark.parametrize(("count", "name"), [(2, "etcd-1"), (3, "etcd-1"), (3, "etcd-2")])
+def test_a_pod_that_only_the_cluster_file_counts_can_be_removed_from_it(begin, count, name):
+    user = begin(in_pods=True, members=1)
+    with user.site.editing() as document:
+        document["members"] = count
+    must(user, f"member remove {name}")
+    assert {each["name"] for each in user.members} == {f"etcd-{x}" for x in range(count)} - {name}
+    assert list(running(user)) == ["etcd-0"]
+
+
 def test_a_recovery_takes_only_the_hosts_of_lost_members(begin):
     user = begin()
     fault(user, "lose", 1)

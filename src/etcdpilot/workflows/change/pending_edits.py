@@ -89,16 +89,17 @@ async def basis_for(
 
     taken = tuple(await change.applies(PendingEdits(edits, former, written, change.command)))
     lacking = lacking_keys(written, state, applied)
-    taken = tuple(x for x in edits if x in taken or x.key in lacking or is_of_manager(x, written))
+    others = (edit for edit in edits if edit.key in lacking or is_of_manager(edit, written))
+    taken = tuple(dict.fromkeys((*taken, *others)))
     wanted = as_applied(written, state, applied, taken) if taken else former
     if is_elsewhere(written, wanted) and change.origin is not Origin.UPKEEP:
         return Basis(written, applied, inseparable=edits)
 
     assert wanted.file is not None and written.file is not None
     left = differences(settings_of(wanted.file.text), settings_of(written.file.text))
-    expected = {*left, *taken}
+    expected = {edit.key for edit in (*left, *taken)}
     ignored = (*OF_FIRST_START, "tls.signer")  # another signer is used only for the same CAs
-    kept = tuple(x for x in edits if x not in expected and not x.key.startswith(ignored))
+    kept = tuple(x for x in edits if x.key not in expected and not x.key.startswith(ignored))
     if change.command in RESTORES:  # in an outage, nobody can apply them first
         return Basis(wanted, applied, left, (*taken, *kept))
     return Basis(wanted, applied, left, taken, kept)

@@ -11,11 +11,12 @@ from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.pods import numbered_members
+from etcdpilot.model.state.generations import SettingChange
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.generations import SettingChange
 
 OPTION = re.compile(r"(?:etcd|members\[[^]]*\])\.options\.(.+)")
 # The keys of a member's entry that belong to its machine.
@@ -55,6 +56,17 @@ class PendingEdits:
         """Name the members that only the cluster file has."""
         return [each.name for each in self.written.members if each.name not in self.applied.names]
 
+    def counting_in(self, name: str) -> list[SettingChange]:
+        """Return edits that add only this member, where a version has the form `members: 3`."""
+        [count] = self.matching("members$")
+        names = [*(member.name for member in self.applied.members), name]
+        if count.before is None:
+            return [SettingChange(f"members[{name}]", None, "")]
+        if names == list(numbered_members(len(names))):
+            return [SettingChange("members", count.before, str(len(names)))]
+        entries = (SettingChange(f"members[{each}]", None, "") for each in names)
+        return [SettingChange("members", count.before, None), *entries]
+
     def of_release(self, release: Version) -> Iterator[SettingChange]:
         """Yield the edits without which the cluster cannot get this release of etcd.
 
@@ -76,7 +88,7 @@ class PendingEdits:
                 yield edit
 
 
-Purpose = Callable[[PendingEdits], Awaitable[Collection["SettingChange"]]]
+Purpose = Callable[[PendingEdits], Awaitable[Collection[SettingChange]]]
 
 
 async def no_edit(pending: PendingEdits) -> Collection[SettingChange]:
@@ -103,7 +115,9 @@ def new_member(name: str) -> Purpose:
     """Select the entry of this member, if it is not in the cluster yet."""
 
     async def select(pending: PendingEdits) -> Collection[SettingChange]:
-        return pending.of_entry(name) if name in pending.added else ()
+        if name not in pending.added:
+            return ()
+        return pending.of_entry(name) or pending.counting_in(name)
 
     return select
 
