@@ -6,6 +6,7 @@ from lab.generators.repair_table.effects import CLEARED, REBUILDS, Violation, ph
 
 UNITS = {"works": "runs", "down": "down", "hung": "hung", "fails": "fails", "stuck": "stuck"}
 DATA = {"sound": "current", "unknown": "current", "unusable": "none", "superseded": "old"}
+DATA["given-up"] = "current"  # it is intact, and the move names those that give theirs up
 # What these do depends on files and on answers, which no picture shows.
 UNCOMPARED = (Cure.MEND, Cure.CORRECT, Cure.RENEW, Cure.REPLACE_HOST)
 
