@@ -31,11 +31,11 @@ from etcdpilot.planning.commands.restore import may_have_served, restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
 from etcdpilot.state.restores import begun, has_switched, in_preparation, last_restore, unfinished
-from etcdpilot.workflows.backup.restore_edits import RestoreEdits
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
 from etcdpilot.workflows.backup.restored_auth import auth_after_restore
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
+from etcdpilot.workflows.change.restore_edits import RestoreEdits
 from etcdpilot.workflows.change.room import with_room_to_restore
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.clock import SystemClock
@@ -23,7 +24,7 @@ from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.purposes import edits_of_issuing
+from etcdpilot.workflows.change.purposes import PendingEdits, edits_of_issuing
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.machines import machines_in
@@ -97,7 +98,7 @@ def rescue(*, new_authority: bool) -> Change:
 
         plan = partial(plan_rescue, new_authority=new_authority)
         return Change(
-            "pki rescue", plan, goal=Goal.KEEP_HEALTHY, then=then, applies=edits_of_issuing
+            "pki rescue", plan, goal=Goal.KEEP_HEALTHY, then=then, applies=edits_of_rescue
         )
 
     async def members(context: ClusterContext, before: ChangeOutcome) -> Change | None:
@@ -109,6 +110,13 @@ def rescue(*, new_authority: bool) -> Change:
         return stage() if before.steps and context.wanted.consumers else None
 
     return stage(new_authority=new_authority, then=members)
+
+
+async def edits_of_rescue(pending: PendingEdits) -> Collection[SettingChange]:
+    """Select how certificates are issued, and the new hosts of members that have lost theirs."""
+    from etcdpilot.workflows.change.restore_edits import RestoreEdits
+
+    return (*await edits_of_issuing(pending), *await RestoreEdits(lost=()).new_hosts(pending))
 
 
 async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
