@@ -42,12 +42,26 @@ from etcdpilot.releases.glibc import ASK_GLIBC, parse_glibc
 
 STARTING = "starting"
 READ = '[ ! -e "$1" ] || cat -- "$1"'
-REMOVE = 'rm -f -- "$1" && sync -f /etc'
+REMOVE = 'rm -f -- "$@" && sync -f /etc'
 PROCESSOR = '[ "$(head -c 2 -- "$1")" != "#!" ] && uname -m || ! echo "It is a script." >&2'
 # $1 a file, $2 the name under which it is kept. The new one is there, with the ending .new.
 SET_ASIDE = '[ -e "$2" ] || [ ! -e "$1" ] || mv -T -- "$1" "$2"'
 STAGE = '[ -e "$2" ] || cp -aLT -- "$1" "$2.new" && sync -f -- "$1"'
 SWITCH = '[ ! -e "$2.new" ] || { ln -- "$1" "$2"; mv -T -- "$2.new" "$1" && sync -f -- "$1"; }'
+SWITCH_BACK = '[ ! -e "$2" ] || { mv -T -- "$2" "$1" && sync -f -- "$1"; }'
+# $1 a path, $2 how deep. Prints the owner, the mode and the path of each file, but not of links.
+LIST_ACCESS = r"""
+path=$(readlink -m -- "$1")
+[ ! -e "$path" ] || find "$path" -maxdepth "$2" ! -type l -printf '%U:%G\0%05m\0%p\0'
+"""
+# $1 such a list. A mode with leading zeros also clears the setgid bit of a directory.
+RESTORE_ACCESS = r"""
+# shellcheck disable=SC2016 # the inner shell expands them
+[ ! -s "$1" ] || xargs -0 -n 3 sh -c '
+    [ ! -e "$3" ] || [ -L "$3" ] || { chown -h -- "$1" "$3" && chmod -- "$2" "$3"; }
+' sh <"$1"
+"""
+ALL_LEVELS = "100"
 
 # $1 the path, $2 the size of its content, $3 the file whose owner and mode it gets, $4 its mode if
 # there is none. A link stays a link.
@@ -154,6 +168,11 @@ class ForeignMember:
         name = self.unit or "-".join(self.installed.log.container) or other
         return f"/etc/.etcdpilot-repair-{name}.json"
 
+    @property
+    def access_path(self) -> str:
+        """Return the file with the owners and modes from before the correction."""
+        return self.record_path.removesuffix(".json") + ".access"
+
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
         machine = self.installed.machine
         return await machine.run(doing, script, *arguments, stdin=stdin, seconds=STOP_SECONDS)
@@ -192,6 +211,7 @@ class ForeignMember:
         await self.keep_old_files(correction)
         if self.unfinished() is None:
             await self.stage(correction)
+            await self.keep_access(correction)
         await self.write(self.record_path, json.dumps(encode(correction)).encode(), mode="600")
 
     async def stage(self, correction: MemberCorrection) -> None:
@@ -206,8 +226,18 @@ class ForeignMember:
                 for path, other in (edit.paths, edit.paths[::-1]):
                     await self.run(f"copying {other}", STAGE, other, correction.copy_of(path))
 
+    async def keep_access(self, correction: MemberCorrection) -> None:
+        """List the owners and modes that the correction changes, if it may be rolled back."""
+        listing = b""
+        for edit in correction.edits:
+            if isinstance(edit, AccessEdit) and correction.must_work:
+                depth = ALL_LEVELS if edit.is_recursive else "0"
+                listing += await self.run(f"reading {edit.path}", LIST_ACCESS, edit.path, depth)
+        if listing:
+            await self.write(self.access_path, listing, mode="600")
+
     async def finish(self) -> None:
-        await self.run("closing the repair", REMOVE, self.record_path)
+        await self.run("closing the repair", REMOVE, self.access_path, self.record_path)
 
     async def unedited(self, edit: FileEdit) -> bytes | None:
         """Return the file, or None if it has the edit. If it differs, the repair is given up."""
@@ -242,12 +272,21 @@ class ForeignMember:
                     await self.run("unmasking its unit", 'systemctl -q unmask -- "$1"', edit.unit)
 
     async def restore_files(self, correction: MemberCorrection) -> None:
-        for edit in correction.files:
-            if edit.before is None:
-                await self.run(f"removing {edit.path}", REMOVE, edit.path)
-            else:
-                copy = await self.read(correction.copy_of(edit.path))
-                await self.write(edit.path, copy or edit.before.encode())
+        """Give the files their old contents, owners and modes. A replaced binary stays."""
+        for edit in correction.edits:
+            match edit:
+                case FileEdit(before=None):
+                    await self.run(f"removing {edit.path}", REMOVE, edit.path)
+                case FileEdit(before=str(before)):
+                    kept = correction.copy_of(edit.path)
+                    copy = await self.read(kept)
+                    await self.write(edit.path, copy or before.encode(), like=kept if copy else "")
+                case SwapEdit():
+                    for path in edit.paths:
+                        kept = correction.copy_of(path)
+                        await self.run(f"restoring {path}", SWITCH_BACK, path, kept)
+        if any(isinstance(edit, AccessEdit) for edit in correction.edits):
+            await self.run("restoring owners and modes", RESTORE_ACCESS, self.access_path)
 
     def data_of(self, correction: MemberCorrection) -> MemberData:
         member, options = self.installed, {"wal-dir": correction.wal}
