@@ -37,6 +37,7 @@ from etcdpilot.model.steps.user_steps import (
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_commands import stopped_command
 from etcdpilot.state.clients import forget_clients, issued_clients
+from etcdpilot.state.records import OPEN_WATCHES
 from etcdpilot.state.users import (
     NO_PASSWORD,
     digest_of,
@@ -47,7 +48,6 @@ from etcdpilot.state.users import (
     root_passwords,
     usable_password,
 )
-from etcdpilot.state.watches import OPEN_WATCHES
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext

@@ -20,6 +20,7 @@ from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
+from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore, Unpacked
@@ -212,6 +213,8 @@ ROOT_PASSWORDS = Record[tuple[str, ...]](
     "passwords/root.json", tuple[str, ...], (), if_damaged=None
 )
 LOGINS = Record("logins.json", KnownLogins, KnownLogins(), if_damaged=None)
+# The members that have not started since access was taken away.
+OPEN_WATCHES = Record[OpenWatches | None]("open-watches.json", OpenWatches, None, if_damaged=None)
 
 # ---- backups ----
 

@@ -4,9 +4,7 @@ from collections.abc import Collection
 
 from etcdpilot.model.state.open_watches import OPEN_WATCHES_CODE, OpenWatches
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.record_types import Record
-
-OPEN_WATCHES = Record[OpenWatches | None]("open-watches.json", OpenWatches, None, if_damaged=None)
+from etcdpilot.state.records import OPEN_WATCHES
 
 
 def recorded_watches(state: StateFolder) -> OpenWatches | None:

@@ -15,10 +15,9 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import IDENTITY, Identity
+from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, Identity
 from etcdpilot.state.schedules import apply_schedules_members
 from etcdpilot.state.users import unusable_passwords
-from etcdpilot.state.watches import OPEN_WATCHES
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
