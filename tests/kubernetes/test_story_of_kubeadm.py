@@ -188,6 +188,9 @@ def test_a_backup_is_restored_although_the_command_is_killed(
     revision, before = int(cluster.kubectl(version)), manifests_of([node])
 
     site, _ = adopt(cluster, tmp_path, [node])
+    (tmp_path / "colleague").mkdir()
+    colleague = Site(cluster.lab, tmp_path / "colleague").write(site.file.read_text())
+    colleague.run("backup", "save")
     # etcd runs with the restored keys, and the control plane is still stopped.
     restored = kill_and_repeat(site, "after:15", "restore", "etcd.db", *MEANT)
 
@@ -202,6 +205,12 @@ def test_a_backup_is_restored_although_the_command_is_killed(
     assert int(cluster.kubectl(version)) == revision
     assert manifests_of([node]) == before and site.has_nothing_to_do()
     wait_until_well(cluster, node)
+
+    refusal = colleague.run("backup", "prune", "--keep-last", "1", "--yes", code=3).stderr
+    assert "is outdated" in refusal
+    new_id = re.search(r"adopted\.cluster-id\W+to\W+(\w+)", refusal)[1]
+    colleague.write(re.sub(r"cluster-id: \S+", f'cluster-id: "{new_id}"', site.file.read_text()))
+    assert colleague.has_nothing_to_do()
 
 
 def test_expired_certificates_are_rescued_with_their_names(

@@ -124,3 +124,30 @@ def test_it_reads_new_credentials_of_its_store(cluster: Recording) -> None:
             mock.logins.clear()
             cluster.record("renewed")
             assert all("RENEWED" in each for each in mock.logins)
+
+
+def test_an_outdated_recorder_drops_a_removed_key_and_its_new_snapshot_is_not_pruned(
+    cluster: Recording,
+) -> None:
+    staying, removed = (public_key_of(new_identity()) for _ in range(2))
+    settings = {"keep": {"last": 1}, "copy": None, "local_key": False}
+    cluster.begin_with(1).configure(encrypt_to=[staying, removed], **settings)
+    cluster.run("apply", "--yes")
+    outdated = cluster.file.read_text()
+    cluster.configure(encrypt_to=[staying], **settings)
+    cluster.run("apply", "--yes")
+    cluster.file.write_text(outdated)
+    (cluster.state / "applied-here.json").unlink()  # as in a clone that has not had the edit
+    with cluster.recorder():
+        pass
+    (base,) = (cluster.path / "first").rglob("*.db.zst.age")
+    segments = list((cluster.path / "first").rglob("*.seg"))
+    assert {each.read_bytes().count(b"\n-> X25519 ") for each in (base, *segments)} == {1}
+
+    for segment in segments:  # as if the recorder was paused right after its snapshot
+        segment.unlink()
+    (cluster.state / "recording.json").unlink(missing_ok=True)
+    cluster.configure(encrypt_to=[staying], **settings)
+    cluster.run("kv", "put", "/a", "later")
+    assert "no old backups" in cluster.run("backup", "save", "--scheduled").out
+    assert base.exists()

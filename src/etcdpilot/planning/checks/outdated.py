@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from etcdpilot.model.advice import INDENT, Command, Remedy, mention
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import (
@@ -36,10 +37,16 @@ def outdated_state(
     elif not differing:
         why += " That change is not finished."
     is_shared = wanted.state is not None and bool(wanted.state.signed_by)
+    remedy = way_to_newer_version(newest) if is_shared else way_to_newer_state(wanted, newest)
+    if wanted.abilities.follows_manager and differing:
+        remedy = Remedy(
+            "The cluster was restored from another machine. To take its state from the nodes again:",
+            SpecEdit("adopted.cluster-id", newest.cluster_ids[-1]),
+        )
     return Outdatedness(
         f"The state of {wanted.name} {'in the store' if is_shared else 'on this machine'} is outdated.",
         why,
-        way_to_newer_version(newest) if is_shared else way_to_newer_state(wanted, newest),
+        remedy,
         misleads=list(differing) != [OTHERS],
         may_have_moved=not differing or MEMBERS in differing,
     )

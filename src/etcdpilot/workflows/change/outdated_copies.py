@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeVar
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.generations import (
     CLUSTER_ID,
@@ -93,7 +94,7 @@ def state_outdatedness(
     """Describe how this machine's state lags behind the `newest` generation, or return None.
 
     A change that has left all records as they were outdates no copy. With kubeadm, each command
-    reads all of them from the nodes again, except for the cluster's ID.
+    reads all of them from the nodes again, except for the cluster's ID and an unfinished restore.
     """
     from etcdpilot.planning.checks.outdated import missing_passwords, outdated_state
 
@@ -101,10 +102,12 @@ def state_outdatedness(
         return missing_passwords(context.wanted, newest)
     parts = digests_of_parts(context.state)
     differing = [part for part in parts if newest.parts and newest.parts.get(part) != parts[part]]
-    if newest.parts and context.wanted.abilities.follows_manager:
+    is_settled = bool(newest.parts)
+    if context.wanted.abilities.follows_manager:
+        is_settled |= newest.made.command not in RESTORES
         is_replaced = context.identity.cluster_id not in newest.cluster_ids[-1:]
-        differing = [CLUSTER_ID] if is_replaced else []
-    if newest.parts and not differing:
+        differing = [CLUSTER_ID] if is_settled and is_replaced else []
+    if is_settled and not differing:
         return None
     outdated = outdated_state(context.wanted, own, newest, differing)
     return replace(outdated, cluster_ids=newest.cluster_ids)
