@@ -53,5 +53,8 @@ def test_the_cluster_gets_the_data_of_the_named_event(three_hosts, tmp_path):
     assert has(site, "first") and not has(site, "second")
 
     site.enable_authentication()
-    assert "Authentication is enabled now" in undo(site, with_second, "--user", "root:secret")
+    as_root = ("--user", "root:secret")
+    refused = site.run("undo", with_second, "--yes", *selecting(site.hosts), *as_root, code=3)
+    assert "--without-auth" in refused.stderr
+    assert "Authentication is enabled now" in undo(site, with_second, *as_root, "--without-auth")
     assert has(site, "second")

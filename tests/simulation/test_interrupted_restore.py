@@ -118,6 +118,22 @@ def test_neither_do_they_if_an_earlier_release_has_not_recorded_their_start(begi
     assert KEY in user.world.leader.store.keys
 
 
+@on_hosts_and_in_pods
+@pytest.mark.parametrize("way_back", ["restore --cancel", "undo"])
+def test_a_repair_asks_before_it_finishes_a_restore(begin, in_pods, way_back):
+    user = begin(in_pods=in_pods)
+    must(user, f"kv put {KEY.decode()} 1")
+    moment = has_renamed_data(user) if way_back == "undo" else "configure"
+    kill_as_soon_as(user, "restore latest", moment)
+
+    asked = user.type("repair --yes")
+
+    assert asked.code == 3 and "outdated" not in asked.text, asked.text
+    assert f"etcdpilot {way_back}" in asked.text and "--accept-data-loss" in asked.text
+    must(user, way_back)
+    assert KEY in user.world.leader.store.keys
+
+
 def test_the_last_check_of_an_interrupted_restore_warns_of_no_loss(begin):
     user = begin()
     kill_as_soon_as(user, "restore latest", has_started_anew(user))

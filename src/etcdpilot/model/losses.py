@@ -71,6 +71,7 @@ class ListedCopy:
     note: str = ""
     reference: str = ""  # the name that `backup diff` takes
     auth_revision: int | None = None
+    has_auth: bool = False  # its files show that authentication is enabled
     leader: int = 0
     member_ids: frozenset[int] = frozenset()
 

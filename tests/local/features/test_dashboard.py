@@ -454,6 +454,24 @@ def test_a_newcomer_runs_an_upgrade_to_the_end(server: Server, page: Any):
     assert {row["version"] for row in server.cluster.rows().values()} == {newer[-1].version}
 
 
+def test_a_restore_that_was_stopped_is_cancelled_and_no_repair_finishes_it_unasked(server: Server):
+    server.cluster.run("backup", "save")
+    server.cluster.run("kv", "put", "/cancelled", "newest")
+    server.cluster.run_and_kill("after:5", "restore", "latest", "--yes")  # it has stopped all
+    run = until(lambda: server.document("/c/dev/plans.json"))[0]["page"]
+    assert "do=cancel-restore" in server.ask("GET", run)[2]
+
+    server.ask("POST", "/c/dev/repair")
+    until(lambda: server.document("/c/dev/repair.json")["state"] == "waiting", PATIENCE)
+    question = server.ask("GET", "/c/dev/repair")[2]
+    assert "do=cancel-restore" in question and "Type dev to confirm" in question
+    assert "would be lost" in question and "outdated" not in question
+
+    assert server.ended(server.approve(do="cancel-restore"))["error"] is None
+    assert keys_below(server, "/cancelled") == {"/cancelled": "newest"}
+    assert server.document("/c/dev/repair.json")["state"] != "waiting"
+
+
 def test_an_approval_restores_a_backup_only_once(server: Server):
     """This test comes last, because the cluster gets a new ID."""
     server.cluster.run("kv", "put", "/restored", "saved")

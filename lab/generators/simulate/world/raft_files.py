@@ -51,7 +51,7 @@ def read_revision(files, _read):
     data = INODES[files.database.inode]
     if data.is_damaged:
         raise ValueError("its database is damaged")
-    return RevisionInFiles(data.store.revision, True, data.store.auth_revision)
+    return RevisionInFiles(data.store.revision, True, data.store.auth_revision, data.store.has_auth)
 
 
 async def fetch_kept(world, _run, _member, files, into):

@@ -74,6 +74,8 @@ def add_unusable_members(
     observed = inputs.observed
     for name in observed.without_silent_nodes().unreachable.keys() - observed.etcd.answers.keys():
         survey.add_cause(name, DataTrouble.UNREACHABLE)
+    if inputs.recorded.is_between_clusters:
+        return  # the old data is the newest, and a member without any has only set it aside
     for name, fault in lost_data(inputs).items():
         data = observed.reachable[name].data
         if other_owner(inputs, name):
@@ -218,7 +220,9 @@ def add_survivor(survey: LossSurvey, copy: DataCopy, survivor: Survivor) -> None
     path = Path(survivor.source.path)
     copy = replace(copy, cluster_id=survivor.copy.cluster_id, revision=survivor.source.revision)
     with suppress(OSError, Corrupt), BoltFile.open(path) as database:
-        copy = replace(copy, auth_revision=read_tables(database).auth_revision)
+        tables = read_tables(database)
+        has_auth = copy.has_auth or tables.auth_enabled  # a salvage may have turned it off
+        copy = replace(copy, auth_revision=tables.auth_revision, has_auth=has_auth)
     survey.add_snapshot(copy, path)
 
 

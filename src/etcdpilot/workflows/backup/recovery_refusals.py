@@ -189,4 +189,6 @@ def recovery_command(options: RestoreOptions, named: str | None) -> Command:
     command = (
         Command.recorded(options.verb).option("--lost", *options.lost).option("--member", named)
     )
+    if options.without_auth:
+        command = command.plus("--without-auth")
     return command.plus("--keep-revisions") if options.keep_revisions else command

@@ -11,6 +11,7 @@ from etcdpilot.libs.replay.auth import BCRYPT_COST, USERS, hash_password, is_has
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.losses import CopyOrigin
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.sentences import listed, quoted
@@ -80,8 +81,9 @@ def unless_opened(
     has_begun = recorded is not None and recorded.token == restore.token
     if is_allowed or has_begun or restore.auth is not None or restore.source.auth_enabled:
         return plan
-    source = restore.source
-    if not source.auth_was_enabled:
+    source, copies = restore.source, plan.loss.copies if plan.loss else ()
+    in_files = any(copy.has_auth for copy in copies if copy.origin is CopyOrigin.MEMBER)
+    if not (source.auth_was_enabled or in_files):
         return plan
     if context.repair_id:
         again = Command("repair", again=True)

@@ -279,6 +279,7 @@ def as_row(copy: DataCopy) -> ListedCopy:
         note=copy.note,
         reference=copy.reference,
         auth_revision=copy.auth_revision,
+        has_auth=copy.has_auth,
         leader=copy.leader,
         member_ids=frozenset(member.id for member in copy.members),
     )

@@ -106,7 +106,9 @@ async def clients_are_named(broken):
 async def authentication(broken):
     broken.backup = shutil.copy(broken.database(), broken.folder / "member.aside-1")
     broken.write([*WRITES, *ENABLING_AUTH])
-    await broken.rebuild(ALL_OPTIONS)
+    await is_refused(broken, Refused)
+    assert "--without-auth" in asked(broken.run)[0]
+    await broken.rebuild(f"{ALL_OPTIONS} --without-auth")
     assert "Authentication is enabled now" in broken.told
 
 
