@@ -52,9 +52,8 @@ class CoreClient:
             endpoints = (endpoints,)
         elif isinstance(endpoints, str):
             endpoints = tuple(text for text in endpoints.split(",") if text.strip())
-        parsed = tuple(
-            dict.fromkeys(Endpoint.parse(text, secure=tls is not None) for text in endpoints)
-        )
+        secure = tls is not None or bool(user)  # a password goes over http only if that is named
+        parsed = tuple(dict.fromkeys(Endpoint.parse(text, secure=secure) for text in endpoints))
         if not parsed:
             raise SpecError(
                 "No etcd endpoint was given.",
@@ -71,7 +70,7 @@ class CoreClient:
         self._connections = Connections(tls)
         self._assemble(
             Calls(self._connections, parsed, self._login, timeout, before_change),
-            secure=tls is not None,
+            secure=secure,
         )
 
     def _assemble(self, calls: Calls, *, secure: bool) -> None:

@@ -81,8 +81,8 @@ class ClientConfig:
 
     @property
     def urls(self) -> dict[str, str]:
-        """URLs by endpoint. Without a scheme, the credentials decide between https and http."""
-        scheme = "https" if self.credentials else "http"
+        """URLs by endpoint. Without a scheme, certificates or a password mean https."""
+        scheme = "https" if self.credentials or self.user else "http"
         return {each: each if "://" in each else f"{scheme}://{each}" for each in self.endpoints}
 
 

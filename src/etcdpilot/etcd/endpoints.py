@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from dataclasses import field
 from urllib.parse import urlsplit
 
 from etcdpilot.libs.values import dataclass
@@ -22,6 +23,9 @@ class Endpoint:
 
     `is_entrance`: it is a load balancer, a proxy or a forwarded port. Endpoints that differ only
     in `line` get separate connections, which a balancer may lead to different members.
+
+    `listed_as`: the ID of the member that advertises it, if it comes only from the member list.
+    Over http, it gets a password only after that member has answered there.
     """
 
     host: str
@@ -31,6 +35,7 @@ class Endpoint:
     behind: str = ""
     is_entrance: bool = False
     line: int = 0
+    listed_as: int = field(default=0, compare=False, repr=False)
 
     @classmethod
     def parse(cls, text: str | Endpoint, *, secure: bool = False) -> Endpoint:

@@ -11,7 +11,7 @@ import pytest
 
 from etcdpilot import Client, Tls
 from etcdpilot.etcd.errors import Denied, EtcdError
-from lab.support.extent import LONG
+from lab.support.extent import LONG, only_long
 from lab.support.local.changing import KILLED, Cluster
 
 AUTH = """
@@ -201,3 +201,22 @@ async def test_a_former_administrator_does_not_go_on_with_a_password_of_root(
     async with client(cluster, "web", "mine", "root") as anybody:
         with pytest.raises(Denied):
             await anybody.kv.get("kept")
+
+
+@only_long  # the simulation shows that the members restart
+async def test_the_watch_of_a_removed_user_ends(tmp_path) -> None:
+    three = Cluster.at(tmp_path).begin_with(3)
+    try:
+        three.run("pki", "client", "shop", "--out", "shop")
+        three.file.write_text(three.file.read_text() + AUTH)
+        three.run("apply", "--yes")
+        async with client(three, "shop") as shop, shop.watch("/orders/", prefix=True) as events:
+            await shop.kv.put("/orders/1", "allowed")
+            assert (await anext(events)).kv.value == b"allowed"
+            three.edit("    - {name: shop, roles: [orders]}\n", "")
+            await asyncio.to_thread(three.run, "apply", "--yes")
+            await asyncio.to_thread(three.run, "kv", "put", "/orders/2", "secret")
+            with pytest.raises(EtcdError):
+                await asyncio.wait_for(anext(events), 60)
+    finally:
+        three.destroy()

@@ -71,7 +71,7 @@ class ExternalCluster:
         """The endpoints with a scheme, which is optional in etcdctl."""
         if self.in_pods is not None:
             return self.in_pods.config.endpoints
-        scheme = "https" if self.cacert or self.cert else "http"
+        scheme = "https" if self.cacert or self.cert or self.user else "http"
         return tuple(each if "://" in each else f"{scheme}://{each}" for each in self.endpoints)
 
     @property

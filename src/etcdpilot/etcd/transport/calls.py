@@ -150,7 +150,7 @@ class Calls:
     def without_login(self, endpoint: Endpoint, timeout: float) -> Calls:
         """Calls to this endpoint only, which send neither a password nor a token."""
         alone = Calls(self._connections, (endpoint,), None, timeout)
-        alone.pinned = True
+        alone.pinned, alone._cluster = True, self._cluster
         return alone
 
     def beside(self) -> Calls:
@@ -289,6 +289,8 @@ class Calls:
         request: Request,
         limit: float,
     ) -> Answer:
+        if not connection.may_get_password and method.name == AUTHENTICATE.name:
+            await self._require_listed_member(connection, limit)
         metadata: Any = None
         if self._may_skip_preparing and connection.is_ready:
             if self._login is None:
@@ -309,6 +311,14 @@ class Calls:
                 self._connections.require_usable()  # the client was closed, and says so
             raise
         return answer
+
+    async def _require_listed_member(self, connection: Connection, within: float) -> None:
+        """Raise TryFailed unless this address from the member list leads to its member."""
+        from etcdpilot.etcd.transport.member_proof import require_listed_member
+
+        named = [each for each in self._cluster.endpoints if not each.listed_as]
+        await require_listed_member(self, connection.endpoint, named, within)
+        connection.may_get_password = True
 
     def _metadata_with_token(self, login: TokenLogin) -> FixedMetadata | None:
         """Return the metadata of a call that needs a leader. None if a login has to come first."""

@@ -37,6 +37,7 @@ class Connection:
 
     def __init__(self, endpoint: Endpoint, tls: Tls | None) -> None:
         self.endpoint = endpoint
+        self.may_get_password = endpoint.secure or not endpoint.listed_as
         self._tls = tls_for(endpoint, tls)
         self._channel = open_channel(endpoint, self._tls)
         self._relays: list[TlsRelay] = []

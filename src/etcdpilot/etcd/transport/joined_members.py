@@ -10,7 +10,8 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.transport.calls import Calls, TryFailed
-from etcdpilot.etcd.transport.methods import MEMBER_LIST, WATCH_LOCAL
+from etcdpilot.etcd.transport.member_proof import header_at
+from etcdpilot.etcd.transport.methods import MEMBER_LIST
 from etcdpilot.model.errors import SpecError
 
 FIRST_SECONDS = 1.0  # a short program needs no list of members
@@ -73,23 +74,13 @@ class JoinedMembers:
             self._calls.use(found)
 
     async def _member_at(self, endpoint: Endpoint) -> int | None:
-        """The ID of the member that answers there. No password is sent.
-
-        Since 3.5.28 and 3.6.9, the member list needs a login. The answer to a watch names its
-        member even if it refuses the watch."""
+        """The ID of the member that answers there. No password is sent."""
         if endpoint.secure != self._given[0].secure:
             return None
-        alone = self._calls.without_login(endpoint, LIMIT_SECONDS)
         try:
-            async with (
-                asyncio.timeout(LIMIT_SECONDS),
-                alone.stream(alone.current, WATCH_LOCAL) as stream,
-            ):
-                await stream.write(pb.WatchRequest(create=pb.WatchCreateRequest(key=b"\0")))
-                answer = await stream.read()
-        except (TryFailed, TimeoutError):
+            return (await header_at(self._calls, endpoint, LIMIT_SECONDS)).member_id
+        except TryFailed:
             return None
-        return answer.header.member_id if isinstance(answer, pb.WatchResponse) else None
 
 
 def endpoints_of(member: pb.Member) -> list[Endpoint]:

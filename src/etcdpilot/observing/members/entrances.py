@@ -211,7 +211,7 @@ async def own_address(
     except SpecError:
         return None
     own = replace(own, secure=own.secure or given.secure)
-    return own if await is_one_process(own, given, connection) else None
+    return replace(own, listed_as=0) if await is_one_process(own, given, connection) else None
 
 
 async def is_one_process(own: Endpoint, given: Endpoint, connection: ClusterConnection) -> bool:
@@ -302,7 +302,7 @@ async def client_endpoint(entry: MemberEntry) -> Endpoint:
 
     If that URL is loopback, or does not resolve here, the host of its peer URL is used instead.
     """
-    client = Endpoint.parse(entry.client_urls[0])
+    client = replace(Endpoint.parse(entry.client_urls[0]), listed_as=entry.id)
     peer = Endpoint.parse(next(iter(entry.peer_urls), entry.client_urls[0]))
     if is_own_machine(client.host):
         return client if is_own_machine(peer.host) else replace(client, host=peer.host)
