@@ -1,5 +1,5 @@
 # The image of the operator, and of the temporary pods that restore data. `make image` builds it.
-ARG BASE=docker.io/library/python:3.11-slim
+ARG BASE=docker.io/library/python:3.15-slim
 
 FROM ${BASE} AS build
 WORKDIR /source

@@ -1,4 +1,4 @@
-# Every target installs what it needs in .venv. Only Python 3.11 or newer must be installed before.
+# Every target installs what it needs in .venv. Only Python 3.15 or newer must be installed before.
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
@@ -256,18 +256,18 @@ ADD     := PYTHONDONTWRITEBYTECODE= $(BIN)/python requirements/install.py
 # Python compiles the few modules that it imports, unless it is told not to keep the result.
 BYTECODE := $(if $(PYTHONDONTWRITEBYTECODE),--compile,--no-compile)
 
-NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
+NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null
 
 # With an older Python, pip would search for minutes, and then blame a dependency.
 define REQUIRE_PYTHON
 $(PYTHON) $(NEW_ENOUGH) || { \
   present=$$($(PYTHON) --version 2>&1) || present="not installed"; \
-  echo "etcdpilot needs Python 3.11 or newer, but $(PYTHON) is $$present."; \
-  for newer in python3.14 python3.13 python3.12 python3.11; do \
+  echo "etcdpilot needs Python 3.15 or newer, but $(PYTHON) is $$present."; \
+  for newer in python3.16 python3.15; do \
     $$newer $(NEW_ENOUGH) && { echo "Run: make $(MAKECMDGOALS) PYTHON=$$newer"; exit 1; }; \
   done; \
-  echo "Install it, for example with 'dnf install python3.11' or 'apt install python3.11-venv'."; \
-  echo "Then run: make $(MAKECMDGOALS) PYTHON=python3.11"; \
+  echo "Install it, for example with 'uv python install 3.15' or 'micromamba create -n py python=3.15'."; \
+  echo "Then run: make $(MAKECMDGOALS) PYTHON=python3.15"; \
   exit 1; \
 } >&2
 endef
@@ -296,11 +296,11 @@ $(CHECKS) $(VENV)/.bench $(VENV)/.docs $(VENV)/.mutants: $(VENV)/.%: $(STAMP) re
 	@$(ADD) --require-hashes -r requirements/$*.txt
 	@touch $@
 
-# The lock files are valid for every platform and for Python 3.11 or newer. They name no package index: pip uses the one that is
+# The lock files are valid for every platform and for Python 3.15 or newer. They name no package index: pip uses the one that is
 # configured on the machine.
 LOCK_VENV := .lock-venv
 COMPILE   := UV_CUSTOM_COMPILE_COMMAND="make lock" $(LOCK_VENV)/bin/uv pip compile --quiet --no-config \
-	--universal --python-version 3.11 --generate-hashes --no-emit-index-url $(if $(UPGRADE),--upgrade)
+	--universal --python-version 3.15 --generate-hashes --no-emit-index-url $(if $(UPGRADE),--upgrade)
 
 lock:                   ## write the lock files; UPGRADE=yes takes the newest releases
 	@$(REQUIRE_PYTHON)

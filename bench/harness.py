@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import median
-from typing import Any, TypeVar
+from typing import Any
 
 from bench.budgets import Budget
 from lab.support.commits import unpack
@@ -38,7 +38,6 @@ PATIENCE = 1800.0  # seconds for one command
 MISSED = 3  # the exit code for a missed budget; Python exits with 1 after a crash
 ROWS_VARIABLE = "BENCH_ROWS"  # names a file that gets each result as a line of JSON
 
-Result = TypeVar("Result")
 Words = Sequence[str | Path]
 
 
@@ -171,7 +170,7 @@ def timed(work: Callable[[], object]) -> float:
     return time.perf_counter() - began
 
 
-def in_turns(
+def in_turns[Result](
     rounds: int, ways: Mapping[str, Callable[[], Result]], *, warm_up: bool = False
 ) -> dict[str, list[Result]]:
     """Call each way once in each round, and collect what it returns: usually its seconds, without

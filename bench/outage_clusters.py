@@ -82,7 +82,7 @@ class OutageCluster:
                 http.request("POST", f"/v3/{path}", json.dumps(body))
                 answer = http.getresponse()
                 return json.load(answer) if answer.status == 200 else {}
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return {}
 
     def put(self, key: str, size: int, member: int = 0, seconds: float = 30) -> bool:

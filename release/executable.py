@@ -24,8 +24,9 @@ GLIBC = 28  # the minor version of RHEL 8 and Debian 10
 OF_GLIBC = re.compile(r"(ld-linux-.*|lib(c|dl|m|pthread|resolv|rt|util))\.so\.\d+")
 # Python, and the libraries that are packed with it.
 PYTHON = (
-    "python=3.12.15 pip=26.2.1 openssl=3.6.5 libstdcxx=16.2.0 libgcc=16.2.0 bzip2=1.0.8 "
-    "libexpat=2.8.5 libffi=3.7.0 liblzma=5.8.3 libsqlite=3.54.1 libuuid=2.42.4 libzlib=1.3.2"
+    "python=3.15.1 pip=26.2.1 openssl=3.6.5 libstdcxx=16.2.0 libgcc=16.2.0 bzip2=1.0.8 "
+    "libexpat=2.8.5 libffi=3.7.0 liblzma=5.8.3 libsqlite=3.54.1 libuuid=2.42.4 libzlib=1.3.2 "
+    "libmpdec=4.0.0 zstd=1.5.7"
 )
 
 

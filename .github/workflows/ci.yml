@@ -13,21 +13,18 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
-        with: {python-version: "3.13"}
+        with: {python-version: "3.15"}
       - run: make check
       - run: make docs
       - uses: actions/upload-artifact@v4
         with: {name: documentation, path: build/site}
 
   test:
-    strategy:
-      fail-fast: false
-      matrix: {python: ["3.11", "3.14"]}
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
-        with: {python-version: "${{ matrix.python }}"}
+        with: {python-version: "3.15"}
       - run: make test
 
   # The parts of `make test-all`, each on its own machine.

@@ -11,7 +11,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
-        with: {python-version: "3.13"}
+        with: {python-version: "3.15"}
       - uses: mamba-org/setup-micromamba@v2
       - run: make release
       - uses: actions/upload-artifact@v4

@@ -150,7 +150,7 @@ def _read(folder: Path) -> Run:
         said = json.loads((folder / "run.json").read_text(encoding="utf-8"))
         owner, hosts = Owner(**said["owner"]), tuple(said["hosts"])
         return Run(said["prefix"], owner, said["purpose"], hosts, said.get("node_image", ""))
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         # The lab was interrupted before its owner was recorded, so it can be removed. But if the
         # directory changed in the last 5 s, another process may be about to write the record.
         owner = Owner.of(os.getpid()) if time.time() - _made(folder) < 5 else Owner(0, 0)

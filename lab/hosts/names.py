@@ -77,7 +77,7 @@ def answers() -> bool:
     this thread."""
     try:
         dns.query.udp(dns.message.make_query("localhost.", "A"), DNS_ADDRESS, timeout=1)
-    except (dns.exception.DNSException, OSError):
+    except dns.exception.DNSException, OSError:
         return False
     return True
 

@@ -12,7 +12,6 @@ leaves this machine:
 
 from __future__ import annotations
 
-import ctypes
 import os
 import socket
 from collections.abc import Iterable, Iterator
@@ -24,7 +23,6 @@ from lab.support.programs import run, succeeds
 
 BRIDGE = "br0"
 DNS_ADDRESS = "10.77.0.2"
-_CLONE_NEWNET = 0x40000000
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,11 +133,11 @@ def inside(namespace: str) -> Iterator[None]:
         Path("/proc/thread-self/ns/net").open("rb") as home,
         Path(f"/run/netns/{namespace}").open("rb") as away,
     ):
-        _setns(away.fileno())
+        os.setns(away.fileno(), os.CLONE_NEWNET)
         try:
             yield
         finally:
-            _setns(home.fileno())
+            os.setns(home.fileno(), os.CLONE_NEWNET)
 
 
 def sends_banner(address: str, port: int = 22) -> bool:
@@ -150,13 +148,6 @@ def sends_banner(address: str, port: int = 22) -> bool:
             return connection.recv(4) == b"SSH-"
     except OSError:
         return False
-
-
-def _setns(descriptor: int) -> None:
-    # os.setns needs Python 3.12.
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, _CLONE_NEWNET) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
 
 
 def _cable(prefix: str, node: Node) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ def unpack(commit: str, target: Path, *more: str) -> Path | None:
     command = ["git", "-c", f"safe.directory={ROOT}", "archive", commit, "src", "examples", *more]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)

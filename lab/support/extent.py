@@ -10,11 +10,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from typing import TypeVar
 
 import pytest
-
-Case = TypeVar("Case")
 
 QUICK = os.environ.get("ETCDPILOT_QUICK") == "1"
 FULL = os.environ.get("ETCDPILOT_FULL") == "1"
@@ -40,14 +37,14 @@ def examples(most: int) -> int:
     return max(10, most // (10 if QUICK else 4 if LONG else 6))
 
 
-def some(cases: Sequence[Case], place: int) -> Sequence[Case]:
+def some[Case](cases: Sequence[Case], place: int) -> Sequence[Case]:
     """With ETCDPILOT_LONG=1 all cases. Otherwise every eighth, and with ETCDPILOT_QUICK=1 every
     sixteenth. `place` is the first one, so that tests with different places use different cases."""
     step = 1 if LONG else 16 if QUICK else 8
     return cases[place % step :: step]
 
 
-def in_turn(cases: Sequence[Case], turn: int = SEED) -> Sequence[Case]:
+def in_turn[Case](cases: Sequence[Case], turn: int = SEED) -> Sequence[Case]:
     """Return a quarter of the variants of one fault, and at least one. `make faults` gets all."""
     step = 1 if FULL else min(TURNS, len(cases))
     return cases[turn % step :: step]

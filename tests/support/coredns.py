@@ -40,7 +40,7 @@ class CoreDns(threading.Thread):
         question = dns.message.make_query("www.example.org", "A")
         try:
             found = dns.query.udp(question, "127.0.0.1", port=self.port, timeout=5).answer
-        except (OSError, dns.exception.DNSException):
+        except OSError, dns.exception.DNSException:
             return ""
         return str(found[0][0]) if found else ""
 

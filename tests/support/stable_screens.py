@@ -145,7 +145,7 @@ def with_marked_cells(table: str) -> str:
 def aligned(rows: list[str]) -> list[str]:
     cells = [row.split("\t") for row in rows]
     widths = [max(map(len, column)) for column in zip_longest(*cells, fillvalue="")]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in cells]
+    return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in cells]
 
 
 def wrapped(line: str, width: int = WIDTH) -> str:

@@ -14,7 +14,7 @@ runs:
         sudo cp -r "$GITHUB_WORKSPACE" /srv/etcdpilot
         sudo install -D "$(command -v micromamba)" /srv/tools/micromamba
         sudo ln -s "$(command -v go)" /srv/tools/go
-        sudo -H /srv/tools/micromamba create --yes --quiet --prefix /srv/python --channel conda-forge python=3.13
+        sudo -H /srv/tools/micromamba create --yes --quiet --prefix /srv/python --channel conda-forge python=3.15
         sudo chmod -R go-w /srv/etcdpilot /srv/python
       shell: bash
     # The images have files of several owners, which only an archive made by root keeps.

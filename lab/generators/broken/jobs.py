@@ -73,7 +73,7 @@ class Job:
     def record(self) -> Record:
         try:
             result = self.connection.recv()
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             self.process.join()
             ledger.clear_leftovers()
             result = not_built("its job has crashed or timed out: see the traceback on stderr")
@@ -152,7 +152,7 @@ def seeds_from(parent: Connection, asked: Namespace) -> Iterator[tuple[int, bool
         limit_time(asked)
         try:
             yield parent.recv()
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             return
 
 

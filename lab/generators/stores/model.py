@@ -33,8 +33,8 @@ class Cluster:
 
     ca_keys: list[bytes] = field(default_factory=list)  # the last one is in use
     lineage: str = ""  # what the user gives to --lineage
-    predecessor: "Cluster | None" = None  # the lost one in whose place it was built empty
-    origin: "Cluster | None" = None  # of a clone: the one that lived on
+    predecessor: Cluster | None = None  # the lost one in whose place it was built empty
+    origin: Cluster | None = None  # of a clone: the one that lived on
     peer_ca: bytes = b""
     ids: list[str] = field(default_factory=list)  # as etcd reports them, from old to new
     # These are numbers of timelines:
@@ -51,7 +51,7 @@ class Timeline:
     writes: dict[int, dict[str, str]]
     number: int = 0
     source: tuple[int, int] = (0, 0)  # the position from which it was restored
-    earlier: "Timeline | None" = None
+    earlier: Timeline | None = None
 
     @property
     def keys(self):

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import trustme
 import yaml
@@ -20,7 +20,6 @@ from lab.support.paths import ROOT
 EXAMPLE = ROOT / "examples/kubernetes/cluster.yaml"
 OPERATOR = "app.kubernetes.io/name=etcdpilot-operator"
 PATIENCE = 400
-Found = TypeVar("Found")
 
 
 def merged(base: dict[str, Any], more: dict[str, Any]) -> dict[str, Any]:
@@ -114,7 +113,7 @@ class Operated:
         found = self.namespace.kubectl("get", "events", "--field-selector", about, "-o", "json")
         return [each["message"] for each in json.loads(found)["items"]]
 
-    def wait(self, what: str, find: Callable[[], Found]) -> Found:
+    def wait[Found](self, what: str, find: Callable[[], Found]) -> Found:
         deadline = time.monotonic() + PATIENCE
         while not (found := find()):
             assert time.monotonic() < deadline, f"waited for {what}:\n{self.describe()}"

@@ -13,9 +13,9 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.corrections import MemberCorrection
-from etcdpilot.model.etcd.agreement import ComparedVoters
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.agreement import ComparedVoters
 from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec

@@ -137,7 +137,7 @@ class StepExecutor(StepContext):
                 await self.watched(step)
             else:
                 await self.work(step)
-        except (ClusterFailed, HostFailed, StalePlanError):
+        except ClusterFailed, HostFailed, StalePlanError:
             if is_watched:  # the end of a changed member may be the cause
                 await self.roll_back_if_ended()
             raise

@@ -1,6 +1,6 @@
 """Lets a learner vote only if the voters are known to have the same keys.
 
-Every promotion asks `model/etcd/agreement.py`. The digests come from the gate, or are read while
+Every promotion asks `model/plans/agreement.py`. The digests come from the gate, or are read while
 the learner fills (`workflows/change/late_comparison.py` says when). If they do not settle the
 question, or an earlier plan has added the learner, nobody knows whom it has copied. Then its own
 keys are compared with those of the voters.
@@ -22,8 +22,8 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, VotersDiffer
-from etcdpilot.model.etcd.agreement import unread_refusal
 from etcdpilot.model.etcd.comparison import Difference, Digests
+from etcdpilot.model.plans.agreement import unread_refusal
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
 from etcdpilot.observing.clock import until

@@ -173,7 +173,7 @@ async def end_completed_downgrade(connection: ClusterConnection) -> None:
     for seconds in (1.0, 1.0, 2.0, 4.0, 8.0):  # a login over a slow way counts too
         try:
             await connection.client().maintenance.cancel_downgrade(timeout=seconds)
-        except (UnknownOutcome, Unavailable):
+        except UnknownOutcome, Unavailable:
             continue
         except Rejected:  # there is no downgrade
             return

@@ -49,7 +49,7 @@ async def inspect_hosts(restore: Restore, context: StepContext) -> Hosts:
             await context.hosts.probe_lost(name)
             await asyncio.wait_for(context.hosts.reach(name), LOGIN_SECONDS)
             return await context.driver(name).inspect()
-        except (HostFailed, TimeoutError):
+        except HostFailed, TimeoutError:
             return None
 
     names = [member.name for member in (*context.wanted.members, *context.wanted.former)]

@@ -10,7 +10,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import monotonic
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, NamedRefusal, SpecError
@@ -125,8 +125,7 @@ class SnapshotStore(Protocol):
         or does not answer."""
 
 
-Result = TypeVar("Result")
-Reader = Callable[[SnapshotStore], Awaitable[Result]]
+type Reader[Result] = Callable[[SnapshotStore], Awaitable[Result]]
 PAUSE_SECONDS = 60.0  # until a store that has failed is asked again
 RECORDER_SECONDS = 10.0  # for an answer of the second store
 
@@ -164,7 +163,7 @@ class StorePair:
         failed = (f"Only the other store is used, not {x}. {y}" for x, y in self.failures.items())
         return tuple(filter(None, (*failed, self.detour)))
 
-    async def from_each(self, read: Reader[Result]) -> dict[SnapshotStore, Result]:
+    async def from_each[Result](self, read: Reader[Result]) -> dict[SnapshotStore, Result]:
         """Ask both stores. One may fail, if the other answers."""
         results = {}
         for store in self.answering:
@@ -178,7 +177,7 @@ class StorePair:
                 self._paused_until[store] = monotonic() + PAUSE_SECONDS
         return results
 
-    async def from_either(self, read: Reader[Result]) -> Result:
+    async def from_either[Result](self, read: Reader[Result]) -> Result:
         """Ask the second store if the first fails. If both fail, the error has both causes."""
         errors: list[EtcdpilotError] = []
         for store in self.answering:
@@ -197,7 +196,7 @@ class StorePair:
     def note_detour(self, cause: str) -> None:
         self.detour = f"The second store is used, {self.stores[-1].url}. In the first: {cause}"
 
-    async def _ask(self, store: SnapshotStore, read: Reader[Result]) -> Result:
+    async def _ask[Result](self, store: SnapshotStore, read: Reader[Result]) -> Result:
         is_limited = self.for_recorder and store is not self.stores[0]
         deadline = store_deadline(RECORDER_SECONDS, waits=False) if is_limited else nullcontext()
         try:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from etcdpilot.backups.interface import (
@@ -70,8 +70,6 @@ PAUSE_SECONDS = 0.5  # before the next connection
 # A metadata service answers at once. Users who have only forgotten their keys wait this long.
 MACHINE_ROLE_WITHIN = timedelta(seconds=3)
 NAMED_ROLE_WITHIN = timedelta(seconds=20)
-
-Answer = TypeVar("Answer")
 
 
 @dataclass(slots=True)
@@ -199,7 +197,7 @@ class ObjectStore(SnapshotStore):
     def _busy_wait(self) -> BusyWait:
         return BusyWait(self.url, self.access.endpoint)
 
-    async def _patiently(self, attempt: Callable[[], Awaitable[Answer]]) -> Answer:
+    async def _patiently[Answer](self, attempt: Callable[[], Awaitable[Answer]]) -> Answer:
         """Repeat a request while the store is busy."""
         wait = self._busy_wait()
         while True:

@@ -190,7 +190,7 @@ def _amazon_credentials(text: str) -> ObjectStoreOptions:
     try:
         parser.read_string("\n".join(line.strip() for line in text.splitlines()))
         section = parser["default"]
-    except (configparser.Error, KeyError):
+    except configparser.Error, KeyError:
         raise ValueError("It must begin with the line `[default]`.") from None
     key, secret = section.get("aws_access_key_id"), section.get("aws_secret_access_key")
     if not key or not secret:
@@ -219,7 +219,7 @@ def _google_access(options: ObjectStoreOptions, environment: Environment) -> Sto
 def _google_credentials(text: str) -> ObjectStoreOptions:
     try:
         key = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         key = None
     if not isinstance(key, dict) or not {"private_key", "client_email"} <= key.keys():
         raise ValueError("It must be the key of a service account, in JSON.")

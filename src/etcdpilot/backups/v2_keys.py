@@ -93,7 +93,7 @@ async def stored_v2_export(
                 content = await asyncio.to_thread(file.read, most + 1)
         else:
             content = await read_all(place, name, most)
-    except (NotThere, FileNotFoundError):
+    except NotThere, FileNotFoundError:
         raise SpecError(f"{name}, the file with the v2 keys, is missing.") from None
     except OSError as error:
         raise SpecError(f"{name} cannot be read: {error.strerror}.") from None

@@ -241,7 +241,7 @@ async def is_as_saved(store: SnapshotStore, manifest: Manifest) -> bool | None:
     try:
         async with stored_file(store, manifest) as (path, _):
             return await asyncio.to_thread(digest_of, path) == manifest.stored_sha256
-    except (StoreFailed, OSError):
+    except StoreFailed, OSError:
         return None
 
 

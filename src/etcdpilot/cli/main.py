@@ -276,7 +276,7 @@ def run_command() -> int:
         code = 1 if isinstance(ended.code, str) else ended.code
     except Exit as ended:
         code = ended.exit_code
-    except (KeyboardInterrupt, Abort):
+    except KeyboardInterrupt, Abort:
         code = end_interrupted(call)
     except ClickException as error:
         from etcdpilot.console.errors import show_in_json

@@ -100,7 +100,7 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     try:
         if step := asyncio.run(step_after(error, cluster, needs_start=advised == Command("up"))):
             add_step(error, step, failed)
-    except (EtcdpilotError, KeyboardInterrupt):
+    except EtcdpilotError, KeyboardInterrupt:
         return  # the first error matters more
     except Exception as bug:
         error.advice = Remedy(error.advice, unforeseen(bug).whole)

@@ -15,7 +15,7 @@ from etcdpilot.model.losses import (
     LossCause,
     LossReport,
 )
-from etcdpilot.model.reports.conflicts import RecordConflict
+from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import printable

@@ -77,7 +77,7 @@ def columns(
     widths, lines = column_widths(table), []
     for row, cells in zip(table, own_lines, strict=True):
         lines += [cells.pop(0)] if 0 in cells else []
-        lines.append("  ".join(map(str.ljust, row, widths)).rstrip())
+        lines.append("  ".join(map(str.ljust, row, widths, strict=False)).rstrip())
         lines += (wrapped("  ", cells[place]) for place in sorted(cells))
     return "\n".join(lines)
 

@@ -196,7 +196,7 @@ class ContainerLog:
                     if is_new:
                         yield (shown := line)
                     is_new = is_new or line == shown
-            except (KubeNotFound, KubeRejected):
+            except KubeNotFound, KubeRejected:
                 continue
 
     async def _stream(self, lines: int) -> AsyncIterator[str]:

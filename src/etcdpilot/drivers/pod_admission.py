@@ -75,7 +75,7 @@ def fits_without(pod: KubeObject, refusal: str) -> bool:
     try:
         needs = {x: amount(used[x]) - share_of(pod, x) + amount(requested[x]) for x in limits}
         return all(round(needs[name], 3) <= amount(limits[name]) for name in limits)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return True  # the restart will show it
 
 
@@ -99,7 +99,7 @@ async def require_image(api: KubeApi, found: MemberObjects, template: KubeObject
     await api.delete(POD, namespace, name, force=True)  # of an interrupted command
     try:
         await api.create(trial_pod(found, name, pod["spec"]["nodeName"], template))
-    except (KubeForbidden, KubeRejected):  # by a quota, or a policy of the namespace
+    except KubeForbidden, KubeRejected:  # by a quota, or a policy of the namespace
         return
     try:
         why = await why_unusable(api, namespace, name, annotations_of(template)[RELEASE_ANNOTATION])

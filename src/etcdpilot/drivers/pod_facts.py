@@ -41,7 +41,8 @@ def seconds_at(moment: str | None) -> float:
 
 def container_of(pod: KubeObject) -> KubeObject:
     """Admission may have added others."""
-    return next(each for each in pod["spec"]["containers"] if each["name"] == CONTAINER)
+    containers: list[KubeObject] = pod["spec"]["containers"]
+    return next(each for each in containers if each["name"] == CONTAINER)
 
 
 def status_of(pod: KubeObject | None) -> KubeObject:
@@ -189,7 +190,7 @@ def configured_release(found: MemberObjects) -> Known[Version] | Absent | Unknow
     """That of its next start, also if it has no StatefulSet yet."""
     try:
         return release_in(found.document(STATEFUL_SET_FILE)["spec"]["template"])
-    except (HostFailed, KeyError):
+    except HostFailed, KeyError:
         return Absent()
 
 

@@ -79,7 +79,7 @@ class MemberObjects:
         """One of the files of `rendering/pods.py`. HostFailed if it is missing or damaged."""
         try:
             document: KubeObject = json.loads(data_of(self.settings)[name])
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             place = pods.object_name(self.wanted.name, self.member.name)
             raise HostFailed(
                 self.member.name, f"{name} in configmap/{place} is missing or damaged."

@@ -46,9 +46,13 @@ class SharedObjects(InNamespace):
     async def drift_in(self, found: Sequence[KubeObject | None]) -> tuple[Drift, ...]:
         """Compare what `read` has returned. The members are counted only if something differs."""
         usual = self.documents(len(self.wanted.members))
-        if not any(map(self.drift_of, usual, found)) or not (members := await self.members()):
+        if not any(map(self.drift_of, usual, found, strict=False)) or not (
+            members := await self.members()
+        ):
             return ()
-        return tuple(filter(None, map(self.drift_of, self.documents(len(members)), found)))
+        return tuple(
+            filter(None, map(self.drift_of, self.documents(len(members)), found, strict=False))
+        )
 
     def drift_of(self, wanted: KubeObject, live: KubeObject | None) -> Drift | None:
         is_for_clients = reference(wanted) == f"service/{client_service(self.wanted.name)}"

@@ -85,7 +85,7 @@ class Client(core.CoreClient, Kv):
         )
         return found.kvs[0] if found.kvs else None
 
-    def leaders(self, name: str) -> AsyncGenerator[KeyValue | None, None]:
+    def leaders(self, name: str) -> AsyncGenerator[KeyValue | None]:
         """The leader's key now and after each change. None while there is no leader."""
         from etcdpilot.etcd.recipes.copies import follow_leader
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client
     from etcdpilot.etcd.sync_client import SyncClient
 
-Endpoints: TypeAlias = str | Endpoint | Iterable[str | Endpoint]
+type Endpoints = str | Endpoint | Iterable[str | Endpoint]
 LOCAL = "127.0.0.1:2379"
 
 

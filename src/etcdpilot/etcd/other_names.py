@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
-
-Method = TypeVar("Method", bound=Callable[..., Any])
+from typing import Any, cast
 
 CLIENT = {
     "aclose": "await client.close()",
@@ -151,7 +149,7 @@ def no_argument(method: str, name: str) -> TypeError:
     return TypeError(text + (f". Use: {call}" if call else ""))
 
 
-def with_hints(method: Method) -> Method:
+def with_hints[Method: Callable[..., Any]](method: Method) -> Method:
     """Answer the ARGUMENTS of other clients, even if a required argument is missing too."""
 
     @functools.wraps(method)

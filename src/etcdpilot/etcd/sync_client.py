@@ -14,14 +14,14 @@ import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Self, cast
 
 from etcdpilot.etcd.api.auth import Auth
 from etcdpilot.etcd.api.cluster import Cluster
 from etcdpilot.etcd.api.keep_alive import KeptLease
 from etcdpilot.etcd.api.leases import Leases
 from etcdpilot.etcd.api.maintenance import Maintenance
-from etcdpilot.etcd.api.watch import Item, Watcher
+from etcdpilot.etcd.api.watch import Watcher
 from etcdpilot.etcd.asyncio_client import Client
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.endpoints import Endpoint
@@ -30,11 +30,7 @@ from etcdpilot.etcd.recipes.claims import CancelWhen, Held, LockClaim, lock_lost
 from etcdpilot.etcd.recipes.copies import Mirror, RevisionMapping
 from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.etcd.answers import WatchEvent
-
-Wrapped = TypeVar("Wrapped")
-Result = TypeVar("Result")
-P = ParamSpec("P")
+from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
 
 class Worker:
@@ -54,7 +50,7 @@ class Worker:
             self._held.locks = []
         return cast("list[Held]", self._held.locks)
 
-    def run(self, work: Coroutine[Any, Any, Result]) -> Result:
+    def run[Result](self, work: Coroutine[Any, Any, Result]) -> Result:
         for held in tuple(self.held):
             if held.lost and held in self.held:
                 work.close()
@@ -78,7 +74,7 @@ class Worker:
         if asyncio._get_running_loop() is not loop:
             future.result()
 
-    def iterate(self, answers: AsyncGenerator[Result, None]) -> Iterator[Result]:
+    def iterate[Result](self, answers: AsyncGenerator[Result]) -> Iterator[Result]:
         try:
             while True:
                 try:
@@ -89,7 +85,7 @@ class Worker:
             self.end(answers.aclose())
 
     @contextmanager
-    def entered(self, manager: AbstractAsyncContextManager[Result]) -> Iterator[Result]:
+    def entered[Result](self, manager: AbstractAsyncContextManager[Result]) -> Iterator[Result]:
         value = self.run(_call(manager.__aenter__))
         try:
             yield value
@@ -115,7 +111,9 @@ async def _call(method: Callable[..., Any], *arguments: Any) -> Any:
     return await method(*arguments)
 
 
-async def _while_held(held: Held, locks: list[Held], work: Coroutine[Any, Any, Result]) -> Result:
+async def _while_held[Result](
+    held: Held, locks: list[Held], work: Coroutine[Any, Any, Result]
+) -> Result:
     """Another thread may release the lock meanwhile, and take it from `locks`. That is no loss."""
     try:
         async with CancelWhen(held._kept.lost, unless=lambda: held not in locks):
@@ -126,7 +124,7 @@ async def _while_held(held: Held, locks: list[Held], work: Coroutine[Any, Any, R
         raise
 
 
-def _sync(
+def _sync[Wrapped, **P, Result](
     method: Callable[Concatenate[Wrapped, P], Coroutine[Any, Any, Result]],
 ) -> Callable[Concatenate[Any, P], Result]:
     """Turn a method of the asyncio client into one that waits for its result."""
@@ -218,7 +216,7 @@ class SyncMaintenance(SyncPart):
         return self._worker.iterate(self._wrapped.snapshot().__aiter__())
 
 
-class SyncWatcher(Generic[Item]):
+class SyncWatcher[Item: WatchEvent | WatchProgress]:
     """`with client.watch("a", prefix=True) as events: for event in events: ...`
 
     Delivers every event once, even if members fail. `close` ends the loop that reads the events,

@@ -38,6 +38,6 @@ def git(path: Path, *words: str) -> str:
             timeout=SECONDS,
             check=True,
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return done.stdout.decode("utf-8-sig", errors="replace")

@@ -2,12 +2,10 @@
 
 import asyncio
 from collections.abc import Awaitable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-async def gather_all(*doing: Awaitable[T]) -> list[T]:
+async def gather_all[T](*doing: Awaitable[T]) -> list[T]:
     """All results, or the first failure after all have ended.
 
     With asyncio.gather alone, the others would continue after an error, and change hosts when the

@@ -392,7 +392,7 @@ def look_at_file(path: str, with_text: bool) -> FileObservation | None:
     try:
         status = os.stat(path)
         data = Path(path).read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     file = FileObservation.of(path, status.st_mode & 0o7777, data, with_text=with_text)
     return replace(file, owner=owner_name(status.st_uid), modified=status.st_mtime)

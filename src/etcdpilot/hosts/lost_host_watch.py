@@ -135,6 +135,6 @@ async def direct_sshd(member: MemberSpec) -> Address | None:
         settings = await SshLogin.of(member.host, member.ssh).settings()
         if settings.get("bindaddress") or await is_behind_jump_host(member):
             return None
-    except (ValueError, EtcdpilotError):
+    except ValueError, EtcdpilotError:
         return None  # the login reports it
     return settings.host, settings.port

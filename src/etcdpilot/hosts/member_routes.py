@@ -14,7 +14,7 @@ import time
 from collections.abc import Awaitable, Collection, Mapping
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpilot.etcd.cluster_connection import (
     CONNECT_SECONDS,
@@ -50,7 +50,6 @@ REFUSED_LOGIN_SECONDS = 4.0  # a member that refuses connections is most likely 
 NO_ROUTE_SECONDS = 5.0  # the direct route may only have failed for a moment
 RETRY_SECONDS = 1.0  # sshd logs each connection that it could not forward
 
-Value = TypeVar("Value")
 Place = tuple[str, int, str, int]  # host and port for SSH, and those of the client URL
 
 
@@ -111,7 +110,7 @@ class MemberRoutes:
             if not await any_connects(attempts, NEAR_SECONDS):
                 import_module("etcdpilot.etcd.client")  # needed next, and hides the round trip
             if not await any_connects(attempts, SILENT_SECONDS):
-                await asyncio.gather(*map(self._try_ssh, members, attempts))
+                await asyncio.gather(*map(self._try_ssh, members, attempts, strict=False))
         self._announce()
 
     async def reconsider(self, attempts: Mapping[str, Attempt]) -> Mapping[str, int]:
@@ -232,7 +231,7 @@ class MemberRoutes:
         try:
             port = 0 if member.ssh.port == 22 else member.ssh.port
             settings = await settings_for(member.host, member.ssh.user, port)
-        except (ValueError, EtcdpilotError):
+        except ValueError, EtcdpilotError:
             return False  # a login reports it
         sshd = Endpoint(settings.host, settings.port, secure=False)
         return await time_to_connect(sshd, scaled(CONNECT_SECONDS)) is not None
@@ -244,7 +243,7 @@ class MemberRoutes:
             return None
         try:
             return await asyncio.wait_for(self._hosts.ssh(member.name), scaled(seconds))
-        except (TimeoutError, EtcdpilotError):
+        except TimeoutError, EtcdpilotError:
             self._slow_logins.add(member.name)
             return None
 
@@ -292,7 +291,7 @@ class MemberRoutes:
         for line in describe_tunnels(list(dict.fromkeys(news))):
             route_listener.get()(line)
 
-    def _begin(self, work: Awaitable[Value]) -> asyncio.Future[Value]:
+    def _begin[Value](self, work: Awaitable[Value]) -> asyncio.Future[Value]:
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

@@ -7,9 +7,8 @@ import asyncio
 import threading
 from collections.abc import AsyncGenerator, Coroutine
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 LOOPS: list[asyncio.AbstractEventLoop] = []
 STARTING = threading.Lock()
 
@@ -22,18 +21,18 @@ def background_loop() -> asyncio.AbstractEventLoop:
         return LOOPS[0]
 
 
-def begin(work: Coroutine[Any, Any, T]) -> Future[T]:
+def begin[T](work: Coroutine[Any, Any, T]) -> Future[T]:
     return asyncio.run_coroutine_threadsafe(work, background_loop())
 
 
-async def there(work: Coroutine[Any, Any, T]) -> T:
+async def there[T](work: Coroutine[Any, Any, T]) -> T:
     """Cancelling the caller cancels the work."""
     if asyncio.get_running_loop() is background_loop():
         return await work
     return await asyncio.wrap_future(begin(work))
 
 
-async def each_from_there(source: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
+async def each_from_there[T](source: AsyncGenerator[T]) -> AsyncGenerator[T]:
     """One task runs the whole of `source`, at most one item ahead of the caller."""
     items: asyncio.Queue[tuple[T] | Exception | None] = asyncio.Queue(1)
 

@@ -70,7 +70,7 @@ class ChannelSocket:
                 await self._take(event)
         return self._received.popleft() if self._received else None
 
-    async def batches(self) -> AsyncGenerator[list[tuple[int, bytes]], None]:
+    async def batches(self) -> AsyncGenerator[list[tuple[int, bytes]]]:
         """All messages that have arrived since the last batch. A pod sends few KiB in each, and on
         a busy machine, waking another thread for each one takes longer than receiving it."""
         arrived: asyncio.Queue[tuple[int, bytes] | None] = asyncio.Queue(AHEAD)

@@ -14,7 +14,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import aclosing, closing, suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from etcdpilot.kube.background import begin, each_from_there, there
@@ -35,7 +35,6 @@ if TYPE_CHECKING:  # these need the extra `kubernetes`, or take long to import
     from etcdpilot.kube.channels import ChannelSocket
     from etcdpilot.kube.kubeconfig import KubeAccess
 
-T = TypeVar("T")
 Address = tuple[KubeKind, str, str, str]  # with the namespace, the name and the part
 PAGE = 500
 WATCH_SECONDS = 240  # then the server ends it, so a longer silence is a broken connection
@@ -80,7 +79,7 @@ class KubeApi:
         self.inside = access.inside  # this process runs in a pod, and reaches others directly
         self._transport = KubeTransport(access)
 
-    def blocking(self, work: Coroutine[Any, Any, T]) -> T:
+    def blocking[T](self, work: Coroutine[Any, Any, T]) -> T:
         """For synchronous callers, also below a running loop: `api.blocking(api.get(…))`."""
 
         async def logged_in() -> T:
@@ -238,7 +237,7 @@ class KubeApi:
 
     async def _changes(
         self, kind: KubeKind, namespace: str, selectors: Mapping[str, str]
-    ) -> AsyncGenerator[KubeChange, None]:
+    ) -> AsyncGenerator[KubeChange]:
         """If the history is compacted, a new list is compared with what the caller knows."""
         known: dict[str, KubeObject] = {}
         while True:
@@ -259,7 +258,7 @@ class KubeApi:
 
     async def _since(
         self, kind: KubeKind, namespace: str, selectors: Mapping[str, str], version: str
-    ) -> AsyncGenerator[KubeChange, None]:
+    ) -> AsyncGenerator[KubeChange]:
         doing, path = described("watch", kind, namespace), path_of(kind, namespace)
         query = {**selectors, "watch": "true", "allowWatchBookmarks": "true"}
         while True:
@@ -279,7 +278,7 @@ class KubeApi:
 
     async def _lines(
         self, doing: str, path: str, query: Mapping[str, Any], patience: float | None
-    ) -> AsyncGenerator[str, None]:
+    ) -> AsyncGenerator[str]:
         response = await self._transport.send(doing, "GET", path, query, patience=patience)
         begun = b""
         try:

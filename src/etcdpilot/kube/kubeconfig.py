@@ -104,7 +104,7 @@ class ConfigEntry:
         if encoded := self.text(f"{key}-data"):
             try:
                 data = base64.b64decode("".join(encoded.split()), validate=True)
-            except (binascii.Error, ValueError):
+            except binascii.Error, ValueError:
                 raise self.wrong(f"`{key}-data` is not base64.") from None
             return clean_pem(data, f"{key}-data of the {self.title} in {self.file}", is_key=is_key)
         path = self.path(key)
@@ -174,7 +174,7 @@ def read_config(file: Path) -> ConfigEntry:
     except yaml.MarkedYAMLError as error:  # its own text quotes the line, which may have a token
         place = f"Line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         raise SpecError(f"{file} is not valid YAML.", why=f"{place}{error.problem}.") from None
-    except (yaml.YAMLError, RecursionError, ValueError):
+    except yaml.YAMLError, RecursionError, ValueError:
         raise SpecError(f"{file} is not valid YAML.") from None
     if not isinstance(document, dict | None) or (document or {}).get("kind", "Config") != "Config":
         raise SpecError(

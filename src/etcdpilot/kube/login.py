@@ -97,7 +97,7 @@ class KubeLogin:
             key = (status.get("clientKeyData") or "").encode()
             until = datetime.fromisoformat(end).timestamp() - EARLY_SECONDS if end else float("inf")
             authorization = f"Bearer {token.strip()}" if token else ""
-        except (ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError):
+        except ValueError, KeyError, TypeError, AttributeError, yaml.YAMLError:
             raise self._failure("What it printed is not an ExecCredential.") from None
         if not token and not (certificate and key):
             raise self._failure("It printed neither a token nor a certificate with its key.")

@@ -144,7 +144,7 @@ class KubeTransport:
                     limits=httpx2.Limits(max_connections=None, max_keepalive_connections=8),
                     socket_options=[(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)],
                 )
-            except (ValueError, httpx2.InvalidURL):
+            except ValueError, httpx2.InvalidURL:
                 raise SpecError(
                     f"The proxy for {access.server} cannot be used.",
                     why="`proxy-url` or $HTTPS_PROXY must be a URL with http, https or socks5.",
@@ -155,7 +155,7 @@ class KubeTransport:
         access = self._access
         try:
             context = client_context(access.ca, credentials.certificate, credentials.key)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise SpecError(
                 f"The client certificate of {access.source} cannot be used.",
                 why="The key is encrypted, or belongs to another certificate.",
@@ -205,7 +205,7 @@ class KubeTransport:
 def message_in(body: bytes) -> str:
     try:
         return str(json.loads(body)["message"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         text = body.decode(errors="replace").strip()
         return "" if text.startswith("<") else text[:300]  # a proxy's page says nothing more
 

@@ -81,7 +81,7 @@ class HashedKeys:
                 last.update(zip(words[::3], states, strict=True))
             yield {key: state for key, state in last.items() if state[0] != DELETED}
 
-    def _read(self, offset: int) -> "array[int]":
+    def _read(self, offset: int) -> array[int]:
         assert self._overflow is not None
         self._overflow.seek(offset)
         words = array("q")

@@ -97,7 +97,7 @@ def continued(begun: str, entry: tuple[str, int]) -> str:
         return ""
     try:
         json.loads(begun[begun.index(ZAP) :] + text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ""
     return begun + text
 
@@ -187,7 +187,7 @@ def fields_of(line: str) -> dict[str, Any]:
         return {}
     try:
         return dict(json.loads(line[line.index("{") :].rstrip(",]")))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return dict(BOOLEAN.findall(line) + FIELD.findall(line))
 
 

@@ -122,7 +122,7 @@ def periods(data: bytes) -> list[tuple[datetime, datetime]]:
         return [period(block.der) for block in leaf_first(certificate_blocks(data))]
     except PemError:
         raise
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise PemError("It contains a block that is not an X.509 certificate.") from None
 
 

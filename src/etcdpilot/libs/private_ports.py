@@ -44,7 +44,7 @@ def lists_sockets() -> bool:
         with (TABLES / "tcp").open() as table:
             table.readline()  # the heading
             return bool(table.readline())
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return False
 
 

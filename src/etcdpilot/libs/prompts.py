@@ -10,15 +10,14 @@ import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
 from contextlib import asynccontextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
-Answer = TypeVar("Answer")
 RESOLUTION = 0.001  # seconds; a timer may fire this much too early
 # When each shared question was answered, by `time.monotonic`. None while it is open.
 ANSWERED_AT: dict[Future[Any], float | None] = {}
 
 
-def begin_question(ask: Callable[[], Answer]) -> Future[Answer]:
+def begin_question[Answer](ask: Callable[[], Answer]) -> Future[Answer]:
     """Ask in a daemon thread, so that Ctrl-C ends the program without an answer."""
     answer: Future[Answer] = Future()
     answer.set_running_or_notify_cancel()
@@ -33,7 +32,7 @@ def begin_question(ask: Callable[[], Answer]) -> Future[Answer]:
     return answer
 
 
-async def ask_in_own_thread(ask: Callable[[], Answer]) -> Answer:
+async def ask_in_own_thread[Answer](ask: Callable[[], Answer]) -> Answer:
     """Ask in a thread, because the lock on the hosts must be renewed meanwhile."""
     try:
         return await asyncio.wrap_future(begin_question(ask))
@@ -42,7 +41,7 @@ async def ask_in_own_thread(ask: Callable[[], Answer]) -> Answer:
         raise
 
 
-def begin_shared_question(ask: Callable[[], Answer]) -> Future[Answer]:
+def begin_shared_question[Answer](ask: Callable[[], Answer]) -> Future[Answer]:
     """Ask for several tasks. The question stays open if one of them is cancelled."""
 
     def note_time(answered: Future[Answer]) -> None:

@@ -9,13 +9,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import cached_property
-from typing import Generic, TypeVar
 
 from etcdpilot.lint import masked_text
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Severity
-
-Item = TypeVar("Item")
 
 
 @dataclass(frozen=True)
@@ -111,7 +108,7 @@ class Place:
         return Place(self.document, start, len(text) if end < 0 else end + 1)
 
 
-class ByPlace(Generic[Item]):
+class ByPlace[Item]:
     """Finds what is near a place, without looking at everything in a long file."""
 
     WIDTH = 64

@@ -1,5 +1,7 @@
 """Says by prefix what happens to the keys if one copy of the data replaces another."""
 
+from __future__ import annotations
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural
@@ -37,7 +39,7 @@ class KeyCounts:
     def added(self) -> int:
         return sum(each.added for each in self.prefixes)
 
-    def reversed(self) -> "KeyCounts":
+    def reversed(self) -> KeyCounts:
         rows = (PrefixCount(x.prefix, x.added, x.changed, x.lost) for x in self.prefixes)
         ranked = tuple(sorted(rows, key=lambda each: -each.lost - each.changed))
         revisions = self.revision_after, self.revision_before

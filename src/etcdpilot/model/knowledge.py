@@ -5,18 +5,14 @@
 
 from collections.abc import Iterable
 from dataclasses import field
-from typing import Generic, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.unreachable import NoAnswer
 
-Key = TypeVar("Key")
-T_co = TypeVar("T_co", covariant=True)
-
 
 @dataclass(frozen=True, slots=True)
-class Known(Generic[T_co]):
+class Known[T_co]:
     """The value was read."""
 
     value: T_co
@@ -39,6 +35,8 @@ class Unknown:
     cause: str = field(default="", compare=False)
 
 
-def known_values(facts: Iterable[tuple[Key, Known[T_co] | Absent | Unknown]]) -> dict[Key, T_co]:
+def known_values[Key, T_co](
+    facts: Iterable[tuple[Key, Known[T_co] | Absent | Unknown]],
+) -> dict[Key, T_co]:
     """Return a dictionary of those facts that are known, and drop the absent and unknown ones."""
     return {name: fact.value for name, fact in facts if isinstance(fact, Known)}

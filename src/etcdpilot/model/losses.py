@@ -10,7 +10,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.key_counts import KeyCounts
-from etcdpilot.model.reports.conflicts import RecordConflict
+from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, plural, time_text
 

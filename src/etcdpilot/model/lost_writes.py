@@ -1,5 +1,7 @@
 """Describes writes that a new cluster would lack, as values that a consent can cover."""
 
+from __future__ import annotations
+
 from dataclasses import field
 from enum import Enum, auto
 
@@ -36,7 +38,7 @@ class Loss:
     def __str__(self) -> str:
         return self.sentence
 
-    def is_within(self, other: "Loss") -> bool:
+    def is_within(self, other: Loss) -> bool:
         """Tell whether who has accepted the `other` loss has accepted this one too."""
         if (self.kind, self.source, self.copy) != (other.kind, other.source, other.copy):
             return False

@@ -54,7 +54,7 @@ def moment_of(text: str, now: datetime) -> PastMoment:
         return PastMoment(_parse_time(words.upper(), now).astimezone(now.tzinfo), words=words)
     except UnclearTime:
         raise
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(f"{words!r} is not a time.") from None
 
 

@@ -1,5 +1,7 @@
 """What to do next about a broken cluster: a repair, a question, or a task for a person."""
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable
 from dataclasses import field, replace
 from enum import Enum, auto
@@ -202,7 +204,7 @@ class Question:
     wording: Advice = ""  # of all answers together, if a finding has it already
     caution: str = ""  # what could not be checked; also shown if an option gives the answer
     code: str = "REF-001"  # of the refusal if nobody answers
-    loss: "LossReport | None" = field(default=None, compare=False)  # is shown before it
+    loss: LossReport | None = field(default=None, compare=False)  # is shown before it
 
     def answered_by(self, given: Collection[Option]) -> Repair | None:
         """Return the first repair whose options the user has all passed, or None.

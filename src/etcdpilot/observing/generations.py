@@ -70,6 +70,6 @@ async def generation_on(name: str, wanted: ClusterSpec, hosts: ClusterHosts) -> 
         async with timeout_after_questions(ANSWER_SECONDS):
             await host.fetch(generation_path(wanted, wanted.machine(name)), keep)
         generation: Generation = decode(Generation, json.loads(content))
-    except (FileNotFoundError, ValueError, RecursionError):
+    except FileNotFoundError, ValueError, RecursionError:
         return None
     return generation

@@ -173,7 +173,7 @@ async def services(resolver: Resolver, name: str, scheme: str) -> tuple[SrvTarge
 
     try:
         found = await resolver.resolve(name, "SRV", search=False)
-    except (NXDOMAIN, NoAnswer):
+    except NXDOMAIN, NoAnswer:
         return ()
     except NoNameservers as error:
         if any(response is not None for *_, response in error.kwargs["errors"]):

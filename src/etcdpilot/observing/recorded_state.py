@@ -259,7 +259,7 @@ def can_be_used(authorities: str, pair: KeptPair) -> bool:
         return False
     try:
         quick_context(authorities.encode(), pair.certificate.encode(), pair.key.encode())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

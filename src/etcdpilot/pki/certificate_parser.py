@@ -3,7 +3,6 @@
 import re
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -17,8 +16,6 @@ from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind
 from etcdpilot.model.state.locks import printable
 from etcdpilot.pki.keys import PrivateKey, PublicKey, load_key, public_key_digest
 from etcdpilot.pki.names import distinguished_name, extended_key_usages, key_usages
-
-Extension = TypeVar("Extension", bound=x509.ExtensionType)
 
 
 def load_certificates(text: bytes) -> list[x509.Certificate]:
@@ -141,7 +138,7 @@ def signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     """Whether the issuer signed it. Dates and usages are not checked."""
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 
@@ -191,7 +188,7 @@ def pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def extension_of(
+def extension_of[Extension: x509.ExtensionType](
     signed: x509.Certificate | x509.CertificateSigningRequest, kind: type[Extension]
 ) -> Extension | None:
     try:

@@ -114,7 +114,7 @@ def remembered_digest(address: str) -> str:
     note = record_path(address)
     try:
         digest = note.read_text() if note.is_file() and is_trusted(note) else ""
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return digest if re.fullmatch(r"[0-9a-f]{64}", digest) else ""
 

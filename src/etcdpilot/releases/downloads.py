@@ -157,7 +157,7 @@ def requested_pause(error: Exception) -> float:
         if value.isdecimal():
             return float(value)
         return (parsedate_to_datetime(value) - datetime.now(UTC)).total_seconds()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0.0
 
 

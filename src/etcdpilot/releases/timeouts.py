@@ -8,13 +8,10 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.reports.progress import DownloadProgress, report
-
-Result = TypeVar("Result")
 
 EACH_SECONDS = 3.0
 ALL_SECONDS = 6.0
@@ -53,7 +50,7 @@ def patient() -> Patience:
     return Patience(60, math.inf)
 
 
-class Call(threading.Thread, Generic[Result]):
+class Call[Result](threading.Thread):
     """A call that can be abandoned, such as a query to a name server that does not answer."""
 
     def __init__(self, call: Callable[[], Result]) -> None:
@@ -69,7 +66,7 @@ class Call(threading.Thread, Generic[Result]):
             self.error = error
 
 
-def first_answer(call: Callable[[], Result], patience: Patience) -> Result:
+def first_answer[Result](call: Callable[[], Result], patience: Patience) -> Result:
     """The result of the call, or its error. Raises TimeoutError if it takes too long. The call gets
     more time if it tells `patience` meanwhile that something has answered."""
     limit, running, begun = patience.limit(), Call(call), time.monotonic()

@@ -23,7 +23,7 @@ from etcdpilot.model.state.operations import (
 )
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
-from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored, Value
+from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored
 from etcdpilot.state.records import (
     AUTHORITIES,
     BEING_DESTROYED,
@@ -76,7 +76,7 @@ class StateFolder:
     def __repr__(self) -> str:
         return f"{type(self).__name__}({str(self.root)!r})"
 
-    def read(self, record: Stored[Value]) -> Value:
+    def read[Value](self, record: Stored[Value]) -> Value:
         """SpecError if it is damaged, unless it is declared to count as missing then."""
         try:
             content = self.store.read(record.name)
@@ -101,7 +101,7 @@ class StateFolder:
             return [declared[name] for name in self.names(declared)]
         return [declared]
 
-    def assume(self, record: Record[Value], value: Value) -> None:
+    def assume[Value](self, record: Record[Value], value: Value) -> None:
         """Use this value from now on, without writing it: `LockedState.keep_assumed` does that. So
         a look, and a change that the user declines, leave the records as they were."""
         before = self.store.read(record.name)
@@ -117,11 +117,11 @@ class StateFolder:
     def has_assumed(self) -> bool:
         return any(each.before != each.content for each in self._assumed.values())
 
-    def note(self, note: Note[Value], value: Value) -> None:
+    def note[Value](self, note: Note[Value], value: Value) -> None:
         """Replace a note. This needs no lock."""
         self.store.update(note.name, lambda _: note.content_of(value))
 
-    def amend(self, note: Note[Value], change: Callable[[Value], Value]) -> None:
+    def amend[Value](self, note: Note[Value], change: Callable[[Value], Value]) -> None:
         """Change a note in one step, because others may change it at the same time."""
         self.store.update(
             note.name, lambda before: note.content_of(change(note.value_of(before, self.places)))
@@ -253,7 +253,7 @@ class LockedState(StateFolder):
     def release(self) -> None:
         self._is_held = False
 
-    def write(self, record: Record[Value], value: Value) -> None:
+    def write[Value](self, record: Record[Value], value: Value) -> None:
         """The value that a missing record has deletes it."""
         self._write(record.name, record.content_of(value))
 

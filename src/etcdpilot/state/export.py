@@ -122,7 +122,7 @@ def files_of(payload: bytes, where: str) -> dict[str, bytes]:
     """SpecError for files that do not belong in a state directory."""
     try:
         found = {name: base64.b64decode(text) for name, text in json.loads(payload).items()}
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         raise SpecError(f"{where} does not contain a state directory.") from None
     found.pop(SIGNATURE, None)
     if odd := [name for name in found if not is_exported(name)]:

@@ -78,5 +78,5 @@ def entries_in(lines: Iterable[str]) -> Iterator[JournalEntry]:
     for line in lines:
         try:
             yield JournalEntry(**json.loads(line))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             continue

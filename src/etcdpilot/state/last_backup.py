@@ -40,7 +40,7 @@ def marks_of(state: StateFolder, addresses: Collection[str] | None = None) -> li
     """
     try:
         marks, last = list(state.read(BACKUP_MARKS)), state.read(LAST_BACKUP)
-    except (EtcdpilotError, OSError):
+    except EtcdpilotError, OSError:
         return []
     if addresses is not None:
         return [each for each in marks if not set(each.addresses).isdisjoint(addresses)]

@@ -42,5 +42,5 @@ def owner_line(doing: str, now: datetime) -> str:
 def user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return str(os.getuid())

@@ -6,7 +6,6 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
-from typing import TypeVar
 
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeNotFound, KubeUnreachable
@@ -16,7 +15,6 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.pods import GROUP
 
 ANSWER_SECONDS = 15.0
-Answer = TypeVar("Answer")
 
 
 def annotation(name: str) -> str:
@@ -82,7 +80,7 @@ class NamedObject:
             lambda: self.api.delete(self.kind, self.namespace, self.name, uid=uid, version=version)
         )
 
-    def _wait_for(self, request: Callable[[], Awaitable[Answer]]) -> Answer:
+    def _wait_for[Answer](self, request: Callable[[], Awaitable[Answer]]) -> Answer:
         async def in_time() -> Answer:
             return await asyncio.wait_for(request(), ANSWER_SECONDS)
 

@@ -3,19 +3,17 @@
 import json
 import re
 from collections.abc import Callable
-from typing import Any, Generic, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.places import RecordPlaces
 
-Value = TypeVar("Value")
-Value_co = TypeVar("Value_co", covariant=True)
 # Makes the error for a damaged record, from its name and the cause. None: it counts as missing.
 IfDamaged = Callable[[RecordPlaces, str, str], SpecError] | None
 
 
-class Stored(Generic[Value_co]):
+class Stored[Value_co]:
     """`kind`: its type, which is stored as JSON, or `bytes`. `missing`: its value until it is
     written. `tagged`: its objects name their types, as those of saved plans do."""
 
@@ -55,12 +53,12 @@ class Stored(Generic[Value_co]):
         return json.dumps(encode(value, tagged=self.tagged), indent=1).encode()
 
 
-class Record(Stored[Value]):
+class Record[Value](Stored[Value]):
     """A fact about the cluster. Only the holder of the lock writes it. All records are part of an
     export, because another machine needs them to manage the cluster."""
 
 
-class Note(Stored[Value]):
+class Note[Value](Stored[Value]):
     """What this machine has seen or done without changing the cluster, such as its last backup.
 
     Timers write notes while a change runs, so a note is updated in one step, without the lock.

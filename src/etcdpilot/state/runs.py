@@ -161,7 +161,7 @@ def read_run(root: Path, name: str) -> RecordedRun | None:
         running = is_locked(path)  # checked first, because the run may end while its file is read
         lines = [json.loads(line) for line in path.read_text().split("\n")[:-1]]
         return run_of(name, lines, running=running, stop=path.with_suffix(STOP).exists())
-    except (OSError, ValueError, KeyError, TypeError, IndexError):
+    except OSError, ValueError, KeyError, TypeError, IndexError:
         return None
 
 

@@ -80,7 +80,7 @@ def _age_payload(copy: bytes, private: str) -> bytes | None:
 
     try:
         return pyrage.decrypt(copy, identities_in(private))
-    except (pyrage.DecryptError, ValueError, OSError):
+    except pyrage.DecryptError, ValueError, OSError:
         return None
 
 

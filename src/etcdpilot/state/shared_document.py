@@ -128,7 +128,7 @@ def open_document(content: bytes, identities: Sequence[AgeIdentity]) -> SharedDo
         )
         if not document.versions:
             raise ValueError
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+    except ValueError, TypeError, LookupError, AttributeError, RecursionError:
         raise NotOpened("it does not contain a state") from None
     if not is_signed:
         raise WrongSignature("it was changed after it was signed")

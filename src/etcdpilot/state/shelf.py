@@ -211,7 +211,7 @@ class ShelfLease:
         try:
             read = json.loads(found.content)
             spec, notes = ({x: str(y) for x, y in read[part].items()} for part in ("spec", "notes"))
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, RecursionError:
             spec, notes = {}, {}
         return {"spec": spec, "metadata": {"annotations": notes}, "tag": found.tag}
 

@@ -120,7 +120,7 @@ class RecordDirectory:
             # Without pathlib, which takes longer than the read. A command reads hundreds.
             with open(f"{self.root}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
                 return file.readall()
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def names(self, folder: str) -> list[str]:
@@ -269,7 +269,7 @@ def holder_of(handle: int) -> str:
     """A description of the process that holds the lock."""
     try:
         return owner_of(json.loads(os.pread(handle, 4096, 0)))
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return "it has just started"
 
 

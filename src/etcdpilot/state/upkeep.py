@@ -115,5 +115,5 @@ def other_run(state: StateFolder) -> tuple[int, datetime] | None:
     try:
         pid, began = (state.root / RUN_LOCK).read_text().split()
         return int(pid), datetime.fromisoformat(began)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

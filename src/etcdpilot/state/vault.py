@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property, lru_cache, partial
-from typing import TypeVar
 
 from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
@@ -36,8 +35,6 @@ from etcdpilot.state.store_patience import BusyWait
 BEGUN = "sharing-begun"  # a local file, while the cluster file may name a state that is missing
 PRESENT, VERSIONS = "state.age", "versions"
 KEPT_NAME = re.compile(r"([0-9]{8})-[0-9a-f]{8}\.age")
-
-Answer = TypeVar("Answer")
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +97,7 @@ class Vault:
             self.local.keep(sight.file.content, sight.stored)
         return sight
 
-    def patiently(self, attempt: Callable[[], Answer]) -> Answer:
+    def patiently[Answer](self, attempt: Callable[[], Answer]) -> Answer:
         """Repeat this while the store is busy. It blocks, so the locks on hosts would expire."""
         wait = BusyWait(self.shelf.url)
         while True:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, fields, is_dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.sync_client import SyncClient
     from etcdpilot.model.reports.status import Status
 
-Result = TypeVar("Result")
 
 READY_SECONDS = 30.0
 
@@ -313,7 +312,7 @@ class LocalCluster:
         return LocalHost(name, member.paths.config, member.paths.data)
 
     @staticmethod
-    def _run(make: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
+    def _run[Result](make: Callable[[], Coroutine[Any, Any, Result]]) -> Result:
         """Run a coroutine in a separate event loop, so that it also works in an async test."""
         from etcdpilot.etcd.sync_client import shared_loop
 

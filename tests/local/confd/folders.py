@@ -59,7 +59,7 @@ class Memory:
     def _is_after(self, revision: int) -> bool:
         return self.revision > revision
 
-    async def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate, None]:
+    async def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate]:
         while True:
             async with self.changed:
                 await self.changed.wait_for(partial(self._is_after, after))

@@ -357,7 +357,7 @@ async def test_a_command_that_hangs_is_ended_with_all_that_it_started(
     def has_ended() -> bool:
         try:
             return Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return True
 
     waits.until(has_ended, 10)  # a killed process ends when it gets the processor

@@ -12,13 +12,11 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support import forking
 
-Result = TypeVar("Result")
 PATIENCE = 60.0
 
 
@@ -60,7 +58,7 @@ def environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
 
 
-def call_with_client(
+def call_with_client[Result](
     cluster: LocalCluster, do: Callable[[CoreClient], Awaitable[Result]]
 ) -> Result:
     """Call `do` with a new client in a new event loop, and return the result."""

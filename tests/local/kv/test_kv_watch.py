@@ -23,7 +23,7 @@ async def write_once(client: CoreClient, key: str) -> None:
         try:
             await client.kv.txn([If(key, Aspect.VERSION, "=", 0)], [Put(key, "x")], timeout=15)
             return
-        except (UnknownOutcome, Unavailable):
+        except UnknownOutcome, Unavailable:
             continue
     raise AssertionError(f"{key} could not be written")
 

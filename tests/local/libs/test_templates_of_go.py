@@ -26,9 +26,7 @@ _ADDRESS = re.compile(r"[ 0-9a-fA-FxX]+")
 def go() -> Iterator[oracle.Oracle]:
     started = oracle.start()
     if started is None:
-        pytest.skip(
-            "needs `go` 1.23 or newer on PATH (Debian: golang-go from backports, or go.dev's archive)"
-        )
+        pytest.skip("needs `go` 1.27 or newer on PATH")
     yield started
     started.close()
 

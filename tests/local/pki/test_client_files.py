@@ -313,7 +313,7 @@ def test_a_renewed_key_keeps_its_acl(state, tmp_path):
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *each) for each in entries)
     try:
         os.setxattr(tmp_path / "patroni.key", ACL, acl)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         pytest.skip("this file system has no POSIX ACLs")
     issue(state, tmp_path)
     assert acl_of(tmp_path / "patroni.key") == acl

@@ -91,7 +91,7 @@ class Owner:
     async def latest(self):
         try:
             return [(await backup_named("latest", self.store, "prod"))[0]]
-        except (UnclearLineage, NoBackup):
+        except UnclearLineage, NoBackup:
             return []
 
 

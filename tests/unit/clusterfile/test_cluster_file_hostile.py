@@ -579,7 +579,7 @@ def test_a_hostile_key_is_refused_in_every_section(hostile: str) -> None:
             try:
                 for part in path:
                     holder = holder[part]
-            except (KeyError, TypeError, IndexError):
+            except KeyError, TypeError, IndexError:
                 continue
             with pytest.raises(SpecError) as caught:
                 load(text_of(with_value((*path, hostile), "1", sample)))

@@ -20,7 +20,7 @@ from etcdpilot.etcd import sync_client
 from etcdpilot.etcd.sync_client import Worker, shared_loop
 
 
-async def numbers() -> AsyncGenerator[int, None]:
+async def numbers() -> AsyncGenerator[int]:
     for number in range(10):
         yield number
 

@@ -52,13 +52,13 @@ def run(clone: Path, line: str) -> subprocess.CompletedProcess[str]:
 def test_an_old_python_is_named_before_anything_is_installed(clone, target):
     done = run(clone, f"make {target}")
     assert done.returncode != 0
-    assert "needs Python 3.11 or newer, but python3 is Python 3.9.18" in done.stderr
-    assert f"Then run: make {target} PYTHON=python3.11" in done.stderr
+    assert "needs Python 3.15 or newer, but python3 is Python 3.9.18" in done.stderr
+    assert f"Then run: make {target} PYTHON=python3.15" in done.stderr
     assert not list(clone.glob(".*venv"))
 
 
 def test_the_suggested_command_replaces_an_environment_of_the_old_python(clone):
-    write_program(clone / "bin/python3.12", NEW)
+    write_program(clone / "bin/python3.15", NEW)
     for name in ("bin/python", "bin/pip", "pyvenv.cfg"):
         write_program(clone / ".venv" / name, OLD)
     suggested = run(clone, "make test").stderr.partition("Run: ")[2].splitlines()[0]

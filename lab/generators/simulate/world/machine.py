@@ -88,7 +88,7 @@ def parse_environment(content):
 class Process:
     """A running etcd. It reads its CAs once, and its certificates for each handshake."""
 
-    machine: "Machine"
+    machine: Machine
     pid: int
     started: float
     executable: str
@@ -98,9 +98,9 @@ class Process:
     options: dict[str, str]
     trusted: dict[str, bytes]  # by the prefix of the options: empty, or `peer-`
     data: Data | None = None
-    leader: "Process | None" = None
+    leader: Process | None = None
     is_ready: bool = False  # it answers clients once it has had a leader
-    peers: list["Process"] = field(default_factory=list)  # with an open connection
+    peers: list[Process] = field(default_factory=list)  # with an open connection
     has_deleted_data: bool = False  # then closing its database is a defect of the command
 
     @property

@@ -80,7 +80,7 @@ def valid_periods(certificate, trusted):
 def has_signed(issuer, certificate):
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 
@@ -98,7 +98,7 @@ def belong_together(certificate, key):
     try:
         own = load_pem_private_key(key, None, unsafe_skip_rsa_key_validation=True)
         return own.public_key() == parsed(certificate)[0].public_key()
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return False
 
 

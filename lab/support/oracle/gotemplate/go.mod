@@ -1,3 +1,3 @@
 module gotemplate
 
-go 1.18
+go 1.27

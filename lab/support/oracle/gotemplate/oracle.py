@@ -74,10 +74,9 @@ def _built(go: str) -> Path:
 
 
 def start() -> Oracle | None:
-    """Returns None if Go is not installed, or is older than 1.23. The templates use `else with`
-    (since 1.23) and ranges over integers (since 1.22)."""
+    """Returns None if Go is not installed, or is older than 1.27."""
     go = shutil.which("go")
-    if go is None or _version(go) < (1, 23):
+    if go is None or _version(go) < (1, 27):
         return None
     return Oracle(_built(go))
 

@@ -28,7 +28,7 @@ def holds_address(data: dict[str, Any]) -> bool:
 def write() -> None:
     asking = oracle.start()
     if asking is None:
-        sys.exit("needs Go 1.23 or newer")
+        sys.exit("needs Go 1.27 or newer")
     pairs = [
         *CASES,
         *_random_pairs(),

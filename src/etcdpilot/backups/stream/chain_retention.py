@@ -109,7 +109,7 @@ async def delete_segments(chains: Chains, names: tuple[str, ...]) -> bool:
         try:
             with suppress(NotThere):
                 await chains.store.delete(name)
-        except (FileLocked, InUse):
+        except FileLocked, InUse:
             return False
         return True
 

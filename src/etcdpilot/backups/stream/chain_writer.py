@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed, StorePair
@@ -15,7 +15,6 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.stream import StreamGap
 from etcdpilot.state.store_patience import store_patience
 
-Result = TypeVar("Result")
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
 
 
@@ -37,7 +36,9 @@ class OtherRecorder(Exception):
     """It has written the segment that this one wanted to write."""
 
 
-async def patiently(call: Callable[[], Awaitable[Result]], listener: RecorderListener) -> Result:
+async def patiently[Result](
+    call: Callable[[], Awaitable[Result]], listener: RecorderListener
+) -> Result:
     """Repeat a call of the store until it answers."""
     pause = FIRST_PAUSE
     while True:

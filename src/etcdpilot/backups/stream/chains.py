@@ -242,7 +242,7 @@ class Chains:
         name = segment_name(self.cluster, cluster_id, number)
         return f"The segment {name} is missing in {self.store.url}."
 
-    async def in_order(self, cluster_id: str, first: int) -> AsyncGenerator[Segment, None]:
+    async def in_order(self, cluster_id: str, first: int) -> AsyncGenerator[Segment]:
         """Up to the end of the chain, or to a gap. BrokenChain at the first one that is missing or
         damaged, or does not continue the one before."""
         sizes = self.sizes.get(cluster_id, {})

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-import sys
 from collections.abc import Iterable
+from compression import zstd
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
@@ -17,11 +17,6 @@ from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.snapshot.values import Signature
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.state.generations import Outdatedness
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 if TYPE_CHECKING:
     from etcdpilot.libs.envelope.keys import AgeIdentity

@@ -62,7 +62,7 @@ def plain_lines(value: bytes) -> Iterator[str]:
         try:
             json.loads(decoded)
             decoded = "".join(indented_json(decoded))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
     yield from (
         clean(line) for line in decoded.split("\n")[: -1 if decoded.endswith("\n") else None]

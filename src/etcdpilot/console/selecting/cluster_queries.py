@@ -6,7 +6,7 @@ import asyncio
 import sys
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.selecting.endpoints import (
     AnyCluster,
@@ -26,10 +26,9 @@ if TYPE_CHECKING:
 
 # The argument is the previous diagnosis.
 Look = Callable[["Diagnosis | None"], Coroutine[Any, Any, "Diagnosis"]]
-Seen = TypeVar("Seen")
 
 
-def run_check(looking: Coroutine[Any, Any, Seen]) -> Seen:
+def run_check[Seen](looking: Coroutine[Any, Any, Seen]) -> Seen:
     """Run a check. If no member answers, show the error and exit with 1."""
     try:
         return asyncio.run(looking)

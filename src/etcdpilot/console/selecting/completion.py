@@ -52,6 +52,6 @@ def cluster_file(ctx: click.Context) -> tuple[Path | None, dict[str, Any]]:
     try:
         path = Path(named) if named else find_file()
         found = read_document(read_text(path))
-    except (EtcdpilotError, OSError, yaml.YAMLError):
+    except EtcdpilotError, OSError, yaml.YAMLError:
         return None, {}
     return path, found if isinstance(found, dict) else {}

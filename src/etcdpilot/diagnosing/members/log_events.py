@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.client_side.consumers import consumers_calling
+from etcdpilot.diagnosing.callers import consumers_calling
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
 from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
 from etcdpilot.diagnosing.members.peer_calls import EFFECT, checks_on_host, peer_urls_of

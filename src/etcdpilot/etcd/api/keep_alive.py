@@ -13,12 +13,11 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.transport.calls import (
     Calls,
-    TryFailed,
     cancel_and_wait,
     finish,
 )
 from etcdpilot.etcd.transport.connections import Connection
-from etcdpilot.etcd.transport.failures import FailureMeaning, classify_failure
+from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure
 from etcdpilot.etcd.transport.methods import LEASE_KEEP_ALIVE
 from etcdpilot.model.etcd.answers import Lease
 

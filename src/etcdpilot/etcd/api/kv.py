@@ -132,7 +132,7 @@ class Kv(Part):
         revision: int = 0,
         keys_only: bool = False,
         timeout: float | None = None,
-    ) -> AsyncGenerator[tuple[KeyValue, ...], None]:
+    ) -> AsyncGenerator[tuple[KeyValue, ...]]:
         """As `scan`, but one page at a time."""
         largest = LARGEST_PAGE_OF_KEYS if keys_only else LARGEST_PAGE
         pager = Pager(*key_range(key, not range_end, range_end), largest)

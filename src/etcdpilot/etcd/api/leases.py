@@ -10,8 +10,8 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.keep_alive import KeptLease
 from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, lease_id
-from etcdpilot.etcd.transport.calls import Part, TryFailed
-from etcdpilot.etcd.transport.failures import error_of
+from etcdpilot.etcd.transport.calls import Part
+from etcdpilot.etcd.transport.failures import TryFailed, error_of
 from etcdpilot.etcd.transport.methods import (
     LEASE_GRANT,
     LEASE_KEEP_ALIVE,

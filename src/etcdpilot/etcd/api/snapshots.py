@@ -13,9 +13,9 @@ from collections.abc import AsyncIterator
 import grpc
 
 from etcdpilot.etcd.errors import Failure, SnapshotBroken
-from etcdpilot.etcd.transport.calls import Calls, TryFailed, failure_of
+from etcdpilot.etcd.transport.calls import Calls, failure_of
 from etcdpilot.etcd.transport.connections import Connection
-from etcdpilot.etcd.transport.failures import FailureMeaning, classify_failure, error_of
+from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
 from etcdpilot.etcd.transport.fast_stream import FastStream, StreamPiece
 from etcdpilot.etcd.transport.http2_stream import StreamLost
 from etcdpilot.etcd.transport.methods import SNAPSHOT

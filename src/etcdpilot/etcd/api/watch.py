@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 from weakref import WeakKeyDictionary
 
 import grpc.aio
@@ -28,9 +28,9 @@ from etcdpilot.etcd.api.watch_backlog import WatchBacklog
 from etcdpilot.etcd.api.watch_history import READ_AGAIN, Recheck, WatchedHistory
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
-from etcdpilot.etcd.transport.calls import Calls, TryFailed, cancel_and_wait
+from etcdpilot.etcd.transport.calls import Calls, cancel_and_wait
 from etcdpilot.etcd.transport.connections import Connection
-from etcdpilot.etcd.transport.failures import FailureMeaning, classify_failure, error_of
+from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
 from etcdpilot.etcd.transport.methods import RANGE, RANGE_LOCAL, WATCH
 from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
@@ -40,7 +40,6 @@ AUDIT_SECONDS = 15.0
 PROBE_SECONDS = 5.0
 SAMPLE = 8  # keys
 LARGE_ANSWER = 1024 * 1024  # bytes
-Item = TypeVar("Item", bound=WatchEvent | WatchProgress, covariant=True)
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
 
@@ -75,7 +74,7 @@ class Interest:
         return pb.WatchRequest(create=create)
 
 
-class Watcher(Generic[Item]):
+class Watcher[Item: WatchEvent | WatchProgress]:
     """`async with client.watch("a", prefix=True) as events: async for event in events: ...`
 
     Delivers every event once, even if members fail. Inside the `async with`, the watch has begun:
@@ -131,7 +130,7 @@ class Watcher(Generic[Item]):
                 await self._arrival()
         return self.received.popleft()
 
-    async def revisions(self) -> AsyncGenerator[tuple[WatchEvent, ...], None]:
+    async def revisions(self) -> AsyncGenerator[tuple[WatchEvent, ...]]:
         """All events of one revision at a time, such as those of a transaction. Use either this or
         the watch itself."""
         groups, gathered, backlog = self._groups, self._gathered, self._reader.backlog
@@ -216,7 +215,9 @@ class Watcher(Generic[Item]):
             self._reading = self._calls.spawn(self._reader.run())
 
 
-def after_read(watcher: Watcher[Item], recheck: Recheck, read_at: float) -> Watcher[Item]:
+def after_read[Item: WatchEvent | WatchProgress](
+    watcher: Watcher[Item], recheck: Recheck, read_at: float
+) -> Watcher[Item]:
     """Tell a new watch that the revision before its first one was read from the cluster. It
     then also notices a restore before it has begun. Other watches may begin in the future.
 

@@ -10,8 +10,7 @@ import grpc.aio
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import Compacted, Failure
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.etcd.transport.calls import TryFailed
-from etcdpilot.etcd.transport.failures import error_of
+from etcdpilot.etcd.transport.failures import TryFailed, error_of
 from etcdpilot.etcd.transport.methods import WATCH
 
 if TYPE_CHECKING:
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
 async def answers_from(
     client: CoreClient, revision: int, *, fragments: bool
-) -> AsyncGenerator[pb.WatchResponse, None]:
+) -> AsyncGenerator[pb.WatchResponse]:
     """The answers with events, from one member. It does not resume: it raises Compacted, or another
     EtcdError if the member fails, and the next call then asks another member.
 

@@ -48,7 +48,7 @@ class PrefixCopy:
             self.restores += 1
         self.keys, self.revision, self._read_at = keys, revision, now()
 
-    async def changes(self, *, raise_denied: bool = False) -> AsyncGenerator[None, None]:
+    async def changes(self, *, raise_denied: bool = False) -> AsyncGenerator[None]:
         """Follow the cluster after `load`. Yields after each revision that changed something.
         `raise_denied` is for readers who cannot see `trouble`."""
         while True:
@@ -207,7 +207,7 @@ class Mirror(RevisionMapping):
         await cancel_and_wait(self._following)
 
 
-async def follow_leader(client: CoreClient, name: str) -> AsyncGenerator[KeyValue | None, None]:
+async def follow_leader(client: CoreClient, name: str) -> AsyncGenerator[KeyValue | None]:
     """The leader's key now and after each change. None while there is no leader."""
     copy = PrefixCopy(client, queue_of(name))
     await copy.load()

@@ -11,11 +11,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 import grpc
 import grpc.aio
+from google.protobuf.message import Message
 
+from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Failure, NotFound, Unavailable
 from etcdpilot.etcd.transport import dialer
@@ -23,12 +26,14 @@ from etcdpilot.etcd.transport.connection_problems import hanging, no_answer, not
 from etcdpilot.etcd.transport.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.transport.failures import (
     FailureMeaning,
+    TryFailed,
     classify_failure,
     error_of,
     require_not_done,
 )
 from etcdpilot.etcd.transport.login import LEARNER, MemberLogin, TokenLogin
-from etcdpilot.etcd.transport.methods import AUTHENTICATE, LEASE_REVOKE, Answer, Request, RpcMethod
+from etcdpilot.etcd.transport.member_proof import require_listed_member
+from etcdpilot.etcd.transport.methods import AUTHENTICATE, LEASE_REVOKE, WATCH_LOCAL, RpcMethod
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.request_log import is_tracing, traced
 from etcdpilot.model.unreachable import NoAnswer
@@ -57,14 +62,6 @@ class FixedMetadata(grpc.aio.Metadata):
 
 
 LEADER_METADATA, NO_METADATA = FixedMetadata(*WITH_LEADER), FixedMetadata()
-
-
-class TryFailed(Exception):
-    """An attempt at one endpoint failed. Used within this package only."""
-
-    def __init__(self, failure: Failure) -> None:
-        super().__init__(str(failure))
-        self.failure, self.traced_as = failure, failure.code
 
 
 class Tries:
@@ -153,6 +150,23 @@ class Calls:
         alone.pinned, alone._cluster = True, self._cluster
         return alone
 
+    async def header_at(self, endpoint: Endpoint, within: float) -> pb.Header:
+        """Return the header with which the member there answers, without a login. Raises TryFailed.
+
+        Since 3.5.28 and 3.6.9, the member list needs a login. The answer to a watch names its
+        member even if it refuses the watch.
+        """
+        alone = self.without_login(endpoint, within)
+        try:
+            async with asyncio.timeout(within), alone.stream(alone.current, WATCH_LOCAL) as stream:
+                await stream.write(pb.WatchRequest(create=pb.WatchCreateRequest(key=b"\0")))
+                answer = await stream.read()
+        except TimeoutError:
+            raise TryFailed(hanging(endpoint, within)) from None
+        if not isinstance(answer, pb.WatchResponse):
+            raise TryFailed(not_sent(endpoint, "it does not answer like etcd"))
+        return answer.header
+
     def beside(self) -> Calls:
         """The same endpoints and token, but with a preference of its own: what fails there does
         not lead other calls away from an endpoint that answers them."""
@@ -195,7 +209,7 @@ class Calls:
         self._preferred = endpoints.index(before) if before in endpoints else 0
         self._current = None
 
-    async def unary(
+    async def unary[Request: Message, Answer: Message](
         self,
         method: RpcMethod[Request, Answer],
         request: Request,
@@ -233,7 +247,7 @@ class Calls:
                     require_not_done(method.name, tries.failures, error)
                 raise
 
-    async def _wait_or_raise(
+    async def _wait_or_raise[Request: Message, Answer: Message](
         self,
         connection: Connection,
         method: RpcMethod[Request, Answer],
@@ -272,7 +286,7 @@ class Calls:
                 raise
             await login.renew(self._cluster)
 
-    def _try(
+    def _try[Request: Message, Answer: Message](
         self,
         connection: Connection,
         method: RpcMethod[Request, Answer],
@@ -282,7 +296,7 @@ class Calls:
         sending = self._send(connection, method, request, limit)
         return with_trace(connection, method.name, sending) if is_tracing() else sending
 
-    async def _send(
+    async def _send[Request: Message, Answer: Message](
         self,
         connection: Connection,
         method: RpcMethod[Request, Answer],
@@ -314,10 +328,10 @@ class Calls:
 
     async def _require_listed_member(self, connection: Connection, within: float) -> None:
         """Raise TryFailed unless this address from the member list leads to its member."""
-        from etcdpilot.etcd.transport.member_proof import require_listed_member
-
         named = [each for each in self._cluster.endpoints if not each.listed_as]
-        await require_listed_member(self, connection.endpoint, named, within)
+        await require_listed_member(
+            partial(self.header_at, within=within), connection.endpoint, named
+        )
         connection.may_get_password = True
 
     def _metadata_with_token(self, login: TokenLogin) -> FixedMetadata | None:
@@ -330,7 +344,7 @@ class Calls:
             self._token, self._with_token = token, FixedMetadata(("token", token), *WITH_LEADER)
         return self._with_token
 
-    async def _prepare(
+    async def _prepare[Request: Message, Answer: Message](
         self, connection: Connection, method: RpcMethod[Request, Answer], limit: float
     ) -> tuple[tuple[tuple[str, str], ...], float]:
         """Connect, log in, and check that a change is still permitted. Returns the metadata and the
@@ -343,7 +357,7 @@ class Calls:
             await self._before_change()
         return metadata, max(0.01, until - loop.time())
 
-    async def _connect(
+    async def _connect[Request: Message, Answer: Message](
         self, connection: Connection, method: RpcMethod[Request, Answer], within: float
     ) -> None:
         """Wait for the connection. Raises TryFailed without one: nothing was sent then, so the call
@@ -386,7 +400,7 @@ class Calls:
         return ""
 
     @asynccontextmanager
-    async def stream(
+    async def stream[Request: Message, Answer: Message](
         self, connection: Connection, method: RpcMethod[Request, Answer]
     ) -> AsyncIterator[Any]:
         """Keep a stream to one endpoint open while the block runs. Raises TryFailed if it fails."""
@@ -404,20 +418,20 @@ class Calls:
         finally:
             stream.cancel()
 
-    async def raw_stream(
+    async def raw_stream[Request: Message, Answer: Message](
         self, connection: Connection, method: RpcMethod[Request, Answer], request: bytes
     ) -> Any:
         """Open a stream that a thread reads: an iterator over the answers as bytes."""
         await self._connect_for_stream(connection, method)
         return connection.raw_stream(method, request, await self.metadata(method, self.timeout))
 
-    async def _connect_for_stream(
+    async def _connect_for_stream[Request: Message, Answer: Message](
         self, connection: Connection, method: RpcMethod[Request, Answer]
     ) -> None:
         with traced("etcd", connection.endpoint, f"{method.name} (opening the stream)"):
             await self._connect(connection, method, connect_seconds())
 
-    async def metadata(
+    async def metadata[Request: Message, Answer: Message](
         self, method: RpcMethod[Request, Answer], within: float
     ) -> tuple[tuple[str, str], ...]:
         """The token, if there is a login, and `hasleader` if the member must have a leader."""
@@ -450,7 +464,9 @@ class Part:
             raise no_attribute(self, name)
 
 
-async def with_trace(connection: Connection, call: str, sending: Awaitable[Answer]) -> Answer:
+async def with_trace[Answer](
+    connection: Connection, call: str, sending: Awaitable[Answer]
+) -> Answer:
     with traced("etcd", connection.endpoint, call):
         return await sending
 

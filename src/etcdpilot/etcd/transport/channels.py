@@ -86,7 +86,7 @@ class Tls:
             return self
         try:
             return Tls.from_files(*self.files, server_name=self.server_name)
-        except (OSError, SpecError):
+        except OSError, SpecError:
             return self
 
     def __post_init__(self) -> None:

@@ -12,12 +12,13 @@ from weakref import WeakKeyDictionary, WeakSet
 
 import grpc
 import grpc.aio
+from google.protobuf.message import Message
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure
 from etcdpilot.etcd.transport.channels import Tls, open_channel, open_plain_channel, tls_for
 from etcdpilot.etcd.transport.connection_problems import find_connection_problem, hanging, not_sent
-from etcdpilot.etcd.transport.methods import Answer, CallKind, Request, RpcMethod
+from etcdpilot.etcd.transport.methods import CallKind, RpcMethod
 from etcdpilot.etcd.transport.tls_context import shared_context
 
 if TYPE_CHECKING:
@@ -49,14 +50,18 @@ class Connection:
         self._checked_at = 0.0
         self._stubs: dict[str, Callable[..., Any]] = {}
 
-    def stub(self, method: RpcMethod[Request, Answer]) -> Callable[..., Any]:
+    def stub[Request: Message, Answer: Message](
+        self, method: RpcMethod[Request, Answer]
+    ) -> Callable[..., Any]:
         """The callable for this method. It is kept, because creating it takes as long as a call."""
         found = self._stubs.get(method.name)
         if found is None:
             found = self._stubs[method.name] = self._new_stub(method)
         return found
 
-    def _new_stub(self, method: RpcMethod[Request, Answer]) -> Callable[..., Any]:
+    def _new_stub[Request: Message, Answer: Message](
+        self, method: RpcMethod[Request, Answer]
+    ) -> Callable[..., Any]:
         makers: dict[CallKind, Callable[..., Any]] = {
             CallKind.UNARY: self._channel.unary_unary,
             CallKind.ANSWER_STREAM: self._channel.unary_stream,
@@ -158,7 +163,7 @@ class Connection:
         self._tls = renewed
         self._use(open_channel(self.endpoint, renewed))
 
-    def raw_stream(
+    def raw_stream[Request: Message, Answer: Message](
         self, method: RpcMethod[Request, Answer], request: bytes, metadata: Metadata
     ) -> RawStream:
         """A call whose answers are read by a thread, as bytes. It has its own connection."""

@@ -184,5 +184,5 @@ async def answer_to(request: bytes, endpoint: Endpoint, seconds: float) -> bytes
                 writer.transport.abort()
     except ConnectionResetError:
         return b""
-    except (TimeoutError, OSError):
+    except TimeoutError, OSError:
         return None

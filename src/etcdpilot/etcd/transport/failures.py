@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from enum import Enum
 
 from etcdpilot.etcd import errors
+from etcdpilot.etcd.errors import Failure
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.unreachable import NoAnswer
 
@@ -192,3 +193,11 @@ def _latest_of_each_endpoint(failures: Iterable[errors.Failure]) -> tuple[errors
 
 def _says(failure: errors.Failure, phrases: tuple[str, ...]) -> bool:
     return any(phrase in failure.text for phrase in phrases)
+
+
+class TryFailed(Exception):
+    """An attempt at one endpoint failed. Used within this package only."""
+
+    def __init__(self, failure: Failure) -> None:
+        super().__init__(str(failure))
+        self.failure, self.traced_as = failure, failure.code

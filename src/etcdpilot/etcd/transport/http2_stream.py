@@ -244,7 +244,7 @@ class _Wire:
                     break
                 self._receive()
                 continue
-            except (ssl.SSLEOFError, ssl.SSLZeroReturnError):
+            except ssl.SSLEOFError, ssl.SSLZeroReturnError:
                 break
             if not size:
                 break

@@ -9,8 +9,8 @@ from contextlib import suppress
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.etcd.transport.calls import Calls, TryFailed
-from etcdpilot.etcd.transport.member_proof import header_at
+from etcdpilot.etcd.transport.calls import Calls
+from etcdpilot.etcd.transport.failures import TryFailed
 from etcdpilot.etcd.transport.methods import MEMBER_LIST
 from etcdpilot.model.errors import SpecError
 
@@ -78,7 +78,7 @@ class JoinedMembers:
         if endpoint.secure != self._given[0].secure:
             return None
         try:
-            return (await header_at(self._calls, endpoint, LIMIT_SECONDS)).member_id
+            return (await self._calls.header_at(endpoint, LIMIT_SECONDS)).member_id
         except TryFailed:
             return None
 

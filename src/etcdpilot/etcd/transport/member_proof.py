@@ -7,54 +7,32 @@ often advertise `localhost`, where this machine may run another program, or anot
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.transport.calls import TryFailed
-from etcdpilot.etcd.transport.connection_problems import hanging, not_sent
-from etcdpilot.etcd.transport.methods import WATCH_LOCAL
+from etcdpilot.etcd.transport.connection_problems import not_sent
+from etcdpilot.etcd.transport.failures import TryFailed
 from etcdpilot.model.addresses import is_own_machine
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from etcdpilot.etcd.transport.calls import Calls
+type HeaderAt = Callable[[Endpoint], Awaitable[pb.Header]]
 
 TRIES, PAUSE_SECONDS = 5, 0.05  # for a follower that is some writes behind
 
 
-async def header_at(calls: Calls, endpoint: Endpoint, within: float) -> pb.ResponseHeader:
-    """Return the header with which the member there answers. Raises TryFailed.
-
-    Since 3.5.28 and 3.6.9, the member list needs a login. The answer to a watch names its member
-    even if it refuses the watch.
-    """
-    alone = calls.without_login(endpoint, within)
-    try:
-        async with asyncio.timeout(within), alone.stream(alone.current, WATCH_LOCAL) as stream:
-            await stream.write(pb.WatchRequest(create=pb.WatchCreateRequest(key=b"\0")))
-            answer = await stream.read()
-    except TimeoutError:
-        raise TryFailed(hanging(endpoint, within)) from None
-    if not isinstance(answer, pb.WatchResponse):
-        raise TryFailed(not_sent(endpoint, "it does not answer like etcd"))
-    return answer.header
-
-
 async def require_listed_member(
-    calls: Calls, endpoint: Endpoint, named: Sequence[Endpoint], within: float
+    header_at: HeaderAt, endpoint: Endpoint, named: Sequence[Endpoint]
 ) -> None:
     """Raise TryFailed unless the member that advertises this endpoint answers there.
 
     All clusters that start with the same options have the same IDs. So on this machine, the member
     must also be as far as one at the endpoints that the user has `named`.
     """
-    header = await header_at(calls, endpoint, within)
+    header = await header_at(endpoint)
     if header.member_id != endpoint.listed_as:
         why = f"the member {header.member_id:x} answers there, not {endpoint.listed_as:x}"
-    elif is_own_machine(endpoint.host) and not await is_in_step(calls, endpoint, named, within):
+    elif is_own_machine(endpoint.host) and not await is_in_step(header_at, endpoint, named):
         why = "it may be of another cluster with the same IDs"
     else:
         return
@@ -62,9 +40,7 @@ async def require_listed_member(
     raise TryFailed(not_sent(endpoint, text))
 
 
-async def is_in_step(
-    calls: Calls, endpoint: Endpoint, named: Sequence[Endpoint], within: float
-) -> bool:
+async def is_in_step(header_at: HeaderAt, endpoint: Endpoint, named: Sequence[Endpoint]) -> bool:
     """Tell whether the member there has the term and the revision of a named one.
 
     Under load, each of the two must reach the revision that the other had before.
@@ -73,8 +49,8 @@ async def is_in_step(
         reached = 0
         with suppress(TryFailed):
             for _ in range(TRIES):
-                own = await header_at(calls, endpoint, within)
-                other = await header_at(calls, reference, within)
+                own = await header_at(endpoint)
+                other = await header_at(reference)
                 reached = reached or max(own.revision, other.revision)
                 is_same = (own.cluster_id, own.raft_term) == (other.cluster_id, other.raft_term)
                 if is_same and min(own.revision, other.revision) >= reached:

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 from enum import Enum
-from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.values import dataclass
-
-Request = TypeVar("Request", bound=Message)
-Answer = TypeVar("Answer", bound=Message)
 
 
 class CallKind(Enum):
@@ -24,7 +20,7 @@ class CallKind(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class RpcMethod(Generic[Request, Answer]):
+class RpcMethod[Request: Message, Answer: Message]:
     """One call.
 
     `repeatable`: carrying it out twice has the same effect as once, so it may go to the next

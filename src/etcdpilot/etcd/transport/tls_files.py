@@ -38,7 +38,7 @@ def require_pair(chain: bytes, private: bytes, cert: str, key: str) -> None:
     try:
         with readable(chain) as certificates, readable(private) as own:
             context.load_cert_chain(certificates, own, password="")
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return  # a system without /dev/fd, or too long for a pipe; gRPC needs neither
     except OSError:  # from a pipe, the cause is always "Illegal seek"
         raise _why_no_pair(context, chain, cert, key) from None

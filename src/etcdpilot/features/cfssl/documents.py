@@ -7,15 +7,13 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, TypeVar
+from typing import Any
 
 from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.files.user_files import parse_json
 from etcdpilot.libs.saved_text import text_of
 from etcdpilot.model.etcd.etcd_values import nanoseconds
 from etcdpilot.model.inputs import CFSSL_JSON
-
-Value = TypeVar("Value")
 
 _LONGEST = timedelta(days=106751)  # what fits into Go's count of nanoseconds: 292 years
 
@@ -90,7 +88,7 @@ class JsonObject:
             (value for name, value in self.values.items() if name.lower() == key.lower()), None
         )
 
-    def _value(self, key: str, kind: type[Value], words: str, default: Value) -> Value:
+    def _value[Value](self, key: str, kind: type[Value], words: str, default: Value) -> Value:
         found = self._find(key)
         if found is None:
             return default

@@ -38,7 +38,7 @@ class KeySource(Protocol):
     async def state(self, paths: Sequence[str]) -> State:
         """Raises EtcdpilotError when it cannot be had."""
 
-    def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate, None]:
+    def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate]:
         """Every change after a revision, none left out or doubled, for as long as it is listened
         to; HistoryLost."""
 
@@ -85,7 +85,7 @@ class EtcdSource:
         entries = {kv.key: kv.value for path, kvs in answers for kv in kvs if covers(path, kv.key)}
         return State(entries, revision)
 
-    async def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate, None]:
+    async def changes(self, path: str, after: int) -> AsyncGenerator[KeyUpdate]:
         try:
             async with self._client.watch(
                 _prefix(path), prefix=True, start_revision=after + 1

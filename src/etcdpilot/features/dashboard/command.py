@@ -111,7 +111,7 @@ def welcome(logins: Logins, allow_changes: bool) -> Remedy:
 def user_and_host() -> str:
     try:
         return f"{getpass.getuser()}@{socket.gethostname()}"
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return socket.gethostname()
 
 

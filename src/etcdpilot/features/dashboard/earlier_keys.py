@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 MOST_UNDOS = 5
 
 
-class Scope(Enum):
+class KeyScope(Enum):
     """Says which of the keys that begin with a prefix are meant."""
 
     BELOW = ""
@@ -48,17 +48,17 @@ class ChosenKeys:
     """The keys of a scope, for `in`."""
 
     prefix: bytes
-    scope: Scope
+    scope: KeyScope
 
     def __contains__(self, key: object) -> bool:
         assert isinstance(key, bytes)
         rest = key.removeprefix(self.prefix)
         match self.scope:
-            case Scope.BELOW:
+            case KeyScope.BELOW:
                 return True
-            case Scope.FOLDER:
+            case KeyScope.FOLDER:
                 return b"/" not in rest.lstrip(b"/") and not rest.endswith(b"/")
-            case Scope.KEY:
+            case KeyScope.KEY:
                 return not rest
 
 
@@ -72,7 +72,7 @@ class UndoWish:
     at: str = ""
     only_missing: bool = True
     drop_leases: bool = False
-    scope: Scope = Scope.BELOW
+    scope: KeyScope = KeyScope.BELOW
     change: str = ""
 
     @property
@@ -116,7 +116,7 @@ async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient)
         drop_leases=wish.drop_leases,
         only_keys=ChosenKeys(wish.prefix, wish.scope),
     )
-    if wish.scope is not Scope.BELOW:
+    if wish.scope is not KeyScope.BELOW:
         return UndoOffer(plan, earlier.notes, None)
     command = Command("kv undo {}", wish.prefix)
     command = command.option("--backup", wish.backup).option("--revision", earlier.revision or None)

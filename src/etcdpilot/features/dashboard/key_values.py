@@ -36,7 +36,7 @@ def json_fault(value: bytes) -> str:
         json.loads(value)
     except json.JSONDecodeError as error:
         return f"{error.msg}, in line {error.lineno}, column {error.colno}"
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "it cannot be read"
     return ""
 

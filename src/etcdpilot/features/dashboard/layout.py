@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from etcdpilot.features.dashboard.health import verdict
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.advice import Command
 
-Answer = TypeVar("Answer")
 
 # Address and title of the pages of a cluster, in the order of the menu.
 MENU = (
@@ -82,7 +81,7 @@ class Visit:
         raw = self.raw(name).strip()
         return int(raw) if raw.isdigit() and len(raw) < 19 else 0
 
-    async def ask_etcd(
+    async def ask_etcd[Answer](
         self,
         what: Hashable,
         find_out: Callable[[CoreClient], Awaitable[Answer]],

@@ -7,7 +7,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
@@ -15,7 +15,6 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.news import News
 
-Answer = TypeVar("Answer")
 
 PATIENCE_SECONDS = 0.15
 KEPT_SECONDS = 1.0
@@ -49,7 +48,7 @@ class Questions:
     _asked: dict[Hashable, Asked] = field(default_factory=dict)
     _running: set[asyncio.Task[object]] = field(default_factory=set)
 
-    async def ask(
+    async def ask[Answer](
         self,
         what: Hashable,
         find_out: Callable[[], Awaitable[Answer]],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from etcdpilot.console.recovery.copy_table import CopyTable
 from etcdpilot.model.advice import Advice, Remedy
@@ -33,7 +32,6 @@ class Restored:
 
 
 Entry = Finding | Message | CopyTable | LossReport | StepResult | Restored
-Kind = TypeVar("Kind", bound=Entry)
 
 
 @dataclass
@@ -42,7 +40,7 @@ class RepairLog:
 
     entries: list[Entry] = field(default_factory=list)
 
-    def of_type(self, kind: type[Kind]) -> list[Kind]:
+    def of_type[Kind: Entry](self, kind: type[Kind]) -> list[Kind]:
         return [entry for entry in self.entries if isinstance(entry, kind)]
 
     def since_last_step(self) -> RepairLog:

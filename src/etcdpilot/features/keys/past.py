@@ -107,7 +107,7 @@ async def is_only_recorded(where: KeyCluster, revision: int) -> bool:
     try:
         async with where.client() as client:
             await client.kv.range(b"\0", revision=revision, count_only=True)
-    except (Compacted, Unavailable):
+    except Compacted, Unavailable:
         with suppress(EtcdpilotError):  # then etcd's answer is the error to report
             chains = chains_of(where.finder)
             await chains.look()

@@ -63,7 +63,7 @@ def absent_files(documents: Sequence[Document]) -> list[str]:
                     path.stat()
                 except FileNotFoundError:
                     absent.append(str(path))
-                except (OSError, ValueError):
+                except OSError, ValueError:
                     continue
     return absent
 

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Generic, TypeVar
 
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.recovery.backup_stores import find_where
@@ -51,8 +50,6 @@ from etcdpilot.workflows.doctor.timers import watched_timer
 from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
-Value = TypeVar("Value")
-
 HOSTS_EVERY, HOURLY = timedelta(minutes=10), timedelta(hours=1)
 
 
@@ -60,7 +57,7 @@ def warn(error: EtcdpilotError) -> None:
     print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
 
 
-class Seldom(Generic[Value]):
+class Seldom[Value]:
     """A value that is asked for again only after some time. If that fails, the old one stays, and
     the next look tries again."""
 
@@ -229,7 +226,7 @@ def forecast(context: ClusterContext, found: Diagnosis) -> float:
     used = statuses[name].db_size_in_use
     try:
         sizes = record_size(context.state, found.evidence.now.timestamp(), used)
-    except (OSError, EtcdpilotError):
+    except OSError, EtcdpilotError:
         return math.inf
     quota = quota_of(name, statuses[name], found.evidence)
     expected = None if quota is None else forecast_from(sizes, quota)

@@ -67,7 +67,7 @@ def approval_in(resource: dict[str, Any]) -> Approval | None:
     """One that another release has written counts as missing, so it is proposed again."""
     try:
         found: Approval = decode(Approval, resource.get("status", {})["approval"])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return found
 

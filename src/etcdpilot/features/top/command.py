@@ -212,7 +212,8 @@ def print_once(view: TopScreen, *, as_json: bool) -> None:
 def document_of(view: TopScreen) -> dict[str, Any]:
     """Times in seconds, sizes in bytes, rates a second. JSON has no infinity: null instead."""
     writes = [asdict(each) | {"prefix": printable(each.prefix)} for each in view.writes]
-    document = asdict(view) | {"writes": writes, "requests": dict(view.requests)}
+    document: dict[str, Any] = asdict(view)
+    document |= {"writes": writes, "requests": dict(view.requests)}
     forecast = document.pop("forecast") or {"growth": 0.0, "period": None, "days": None}
     document |= {"growth": forecast["growth"], "growth_period": forecast["period"]}
     document["days_until_full"] = forecast["days"]

@@ -47,5 +47,5 @@ class PreopenedShell:
         """None if that fails. The next script then tries it again, and reports why."""
         try:
             return await self._shells.open(connection)
-        except (OSError, asyncssh.Error, NoRootShell):
+        except OSError, asyncssh.Error, NoRootShell:
             return None

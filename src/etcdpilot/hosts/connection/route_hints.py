@@ -25,7 +25,7 @@ def wrongly_leads_here(member: MemberSpec, addresses: list[str]) -> bool:
 def resolve(host: str) -> list[str]:
     try:
         return [str(answer[4][0]) for answer in socket.getaddrinfo(host, None)]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
 
 

@@ -91,7 +91,7 @@ class RunningScript:
                     await self._process.stdin.drain()
         except TimeoutError:
             raise Stalled from None
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return  # the caller reads why it has ended
 
 

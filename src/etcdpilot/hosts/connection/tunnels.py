@@ -6,7 +6,7 @@ import os
 import socket
 from collections.abc import Awaitable
 from contextlib import closing, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncssh
 
@@ -19,7 +19,6 @@ from etcdpilot.model.state.locks import printable
 
 PIECE = 1 << 16
 CONNECTION_LOST = "the SSH connection was lost"
-Value = TypeVar("Value")
 Channel = tuple[asyncssh.SSHReader[bytes], asyncssh.SSHWriter[bytes]]
 
 
@@ -60,7 +59,7 @@ class Forwarding:
             return f"no answer within {seconds:g} s"
         except asyncssh.ChannelOpenError as error:
             return None if is_prohibited(error) else error.reason
-        except (OSError, asyncssh.Error):
+        except OSError, asyncssh.Error:
             return CONNECTION_LOST
         to.close()
         return ""
@@ -84,7 +83,7 @@ class Forwarding:
         except (HostFailed, asyncssh.Error) as error:
             raise OSError(f"the SSH connection to {self._shell.name} was lost") from error
 
-    def _begin(self, work: Awaitable[Value]) -> asyncio.Future[Value]:
+    def _begin[Value](self, work: Awaitable[Value]) -> asyncio.Future[Value]:
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._forget)

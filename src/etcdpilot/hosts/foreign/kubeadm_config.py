@@ -55,7 +55,7 @@ async def read_config(runner: Runner) -> ConfigMap | None:
     try:
         about, text = found["metadata"], found["data"][KEY]
         return ConfigMap(about["uid"], about["resourceVersion"], text, tuple(addresses.split()))
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         raise ValueError(f"the ConfigMap kubeadm-config has no {KEY}") from None
 
 

@@ -14,7 +14,7 @@ import re
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.connection.login import SSH_PORT, SshLogin
@@ -24,7 +24,6 @@ from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.logins import HostArgument
 
-Value = TypeVar("Value")
 MOST_ROUNDS = 100
 
 # $1 a mark that no file contains, $2 a pattern for the units to send, or nothing, then the paths.
@@ -69,7 +68,7 @@ class SshThread:
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=self._loop.run_forever, daemon=True).start()
 
-    def begin(self, work: Coroutine[Any, Any, Value]) -> Future[Value]:
+    def begin[Value](self, work: Coroutine[Any, Any, Value]) -> Future[Value]:
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     def stop(self) -> None:
@@ -180,7 +179,9 @@ class SentFiles:
         )
 
 
-async def read_from(host: SshHost, units: str, reader: Callable[[SentFiles], Value]) -> Value:
+async def read_from[Value](
+    host: SshHost, units: str, reader: Callable[[SentFiles], Value]
+) -> Value:
     """For a host of the running event loop. `reader` begins again whenever it needs more files."""
     files = SentFiles(host, units, host.name)
     for _ in range(MOST_ROUNDS):

@@ -5,20 +5,15 @@ import errno
 import gzip
 import io
 import lzma
-import sys
 import tarfile
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
+from compression import zstd
 from contextlib import contextmanager
 from typing import IO, Any, Self, cast
 
 from etcdpilot.libs.archives.formats import HEAD, FileFormat
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 PIECE = 1 << 20
 DECOMPRESSORS: dict[FileFormat, Callable[[Any], Any]] = {
@@ -113,7 +108,7 @@ class StrictHeader(tarfile.TarInfo):
             return super().fromtarfile(archive)
         except tarfile.EOFHeaderError:  # type: ignore[attr-defined]
             raise
-        except (tarfile.EmptyHeaderError, tarfile.TruncatedHeaderError):  # type: ignore[attr-defined]
+        except tarfile.EmptyHeaderError, tarfile.TruncatedHeaderError:  # type: ignore[attr-defined]
             raise EOFError from None
         except tarfile.HeaderError as error:
             raise tarfile.ReadError(str(error)) from None

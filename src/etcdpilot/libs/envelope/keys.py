@@ -101,7 +101,7 @@ def _ssh_identity(block: str) -> AgeIdentity:
         why = UNSUPPORTED.format(f"RSA keys of more than {LARGEST_RSA} bits")
     except TypeError:
         why = "The SSH key has a passphrase. Remove that from a copy: `ssh-keygen -p -f COPY`."
-    except (ValueError, UnsupportedAlgorithm, pyrage.IdentityError):
+    except ValueError, UnsupportedAlgorithm, pyrage.IdentityError:
         why = "age takes only complete SSH keys of the types ed25519 and rsa."
     raise ValueError(why)
 

@@ -36,7 +36,7 @@ def is_signed_by(public: str, signature: str, purpose: str, document: Mapping[st
     try:
         raw = base64.b64decode(signature, validate=True)
         _public_key(public).verify(raw, _message(purpose, document))
-    except (InvalidSignature, UnsupportedAlgorithm, ValueError):
+    except InvalidSignature, UnsupportedAlgorithm, ValueError:
         return False
     return True
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import io
-import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from compression import zstd
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Any
@@ -12,11 +12,6 @@ from typing import Any
 import pyrage
 
 from etcdpilot.libs.envelope.keys import AgeIdentity, recipients_of
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 PIECE = 1 << 20
 # The positive levels need twice the time for values that are compressed or encrypted already, and
@@ -117,7 +112,7 @@ def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
         yield usual.flush()
 
 
-def _one_ahead(pieces: Iterator[bytes]) -> Generator[bytes, None, None]:
+def _one_ahead(pieces: Iterator[bytes]) -> Generator[bytes]:
     """Another thread makes the next piece meanwhile."""
     with ThreadPoolExecutor(1) as pool:
         coming = pool.submit(next, pieces, None)

@@ -14,12 +14,16 @@ def _never(*_: Value) -> Value:
     raise AssertionError("and, or and call are carried out by the executor itself")
 
 
+def _not(value: Value) -> bool:
+    return not truth(value)
+
+
 BUILTINS: Mapping[str, Func] = functions(
     {
         "and": ("value, ...value", _never),
         "or": ("value, ...value", _never),
         "call": ("value, ...value", _never),
-        "not": ("value", lambda value: not truth(value)),
+        "not": ("value", _not),
         "html": ("...any", escapers.html),
         "js": ("...any", escapers.js),
         "urlquery": ("...any", escapers.urlquery),
@@ -30,10 +34,10 @@ BUILTINS: Mapping[str, Func] = functions(
         "printf": ("string, ...any", lambda template, *values: sprintf(template, values)),
         "println": ("...any", lambda *values: sprintln(values)),
         "eq": ("value, ...value", comparisons.eq),
-        "ne": ("value, value", lambda left, right: not comparisons.eq(left, right)),
+        "ne": ("value, value", comparisons.ne),
         "lt": ("value, value", comparisons.lt),
         "le": ("value, value", comparisons.le),
-        "gt": ("value, value", lambda left, right: not comparisons.le(left, right)),
-        "ge": ("value, value", lambda left, right: not comparisons.lt(left, right)),
+        "gt": ("value, value", comparisons.gt),
+        "ge": ("value, value", comparisons.ge),
     }
 )

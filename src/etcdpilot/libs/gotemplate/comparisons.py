@@ -66,6 +66,18 @@ def le(first: Value, second: Value) -> bool:
     return lt(first, second) or _equal(first, second)
 
 
+def ne(first: Value, second: Value) -> bool:
+    return not eq(first, second)
+
+
+def gt(first: Value, second: Value) -> bool:
+    return not le(first, second)
+
+
+def ge(first: Value, second: Value) -> bool:
+    return not lt(first, second)
+
+
 def _incompatible(first: Value, second: Value) -> FunctionError:
     return FunctionError(
         f"incompatible types for comparison: {type_of(first).text} and {type_of(second).text}"

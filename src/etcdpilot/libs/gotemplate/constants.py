@@ -59,7 +59,7 @@ def parse_float(text: str) -> float | None:
     """A float as Go's `strconv.ParseFloat` reads it; None if it is not a number, or too large."""
     try:
         number = float.fromhex(text.replace("_", "")) if _HEX_FLOAT.fullmatch(text) else float(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return None if math.isinf(number) else number
 

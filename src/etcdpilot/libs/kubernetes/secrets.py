@@ -48,6 +48,6 @@ def _length(value: object, *, encoded: bool) -> str:
         return HIDDEN
     try:
         length = len(base64.b64decode(value, validate=True)) if encoded else len(value.encode())
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return HIDDEN
     return f"{HIDDEN}, {length} bytes"

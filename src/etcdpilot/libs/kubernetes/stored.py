@@ -60,7 +60,7 @@ def read_stored(value: bytes) -> KubernetesObject | None:
 def _from_json(value: bytes) -> KubernetesObject | None:
     try:
         body = json.loads(value.decode("utf-8", errors="replace"))  # as Go does
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return _from_document(body, "json")
 

@@ -71,7 +71,7 @@ def raw_json(raw: bytes) -> object:
         return from_cbor(text)
     try:
         return json.loads(text.decode("utf-8", errors="replace"))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Malformed("what should be JSON is not") from None
 
 

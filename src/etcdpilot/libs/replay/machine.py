@@ -128,7 +128,7 @@ class StateMachine:
             return self._revoke(request.id, header)
         try:
             self._change_tables(kind, request, header)
-        except (ValueError, DecodeError):
+        except ValueError, DecodeError:
             raise UnknownRequest from None
         return None
 

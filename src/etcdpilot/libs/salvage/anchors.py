@@ -164,7 +164,7 @@ class GapFiller:
             is_at_end = self._run(replay, anchor, gap)
             if must_be_exact and (replay.has_shifted or not is_at_end):
                 raise Mismatch
-        except (Mismatch, UnknownRequest):
+        except Mismatch, UnknownRequest:
             replay.undo()
             self._failures += 1
             return 0

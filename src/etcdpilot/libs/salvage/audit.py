@@ -167,5 +167,5 @@ def is_record(name: bytes, content: bytes) -> bool:
         revision, _ = revision_of(name)
         has_revision = bool(content) and not is_tombstone(name)
         return bool(parse_record(content).mod_revision == (revision if has_revision else 0))
-    except (Corrupt, DecodeError):
+    except Corrupt, DecodeError:
         return False

@@ -384,7 +384,7 @@ class SalvageWork:
         try:
             for entry in wal.between(after, state.index):
                 replay.apply(entry)
-        except (Mismatch, UnknownRequest):
+        except Mismatch, UnknownRequest:
             return False
         if state.is_whole and replay.guesses.count:
             return False  # the database knows better
@@ -466,5 +466,5 @@ def index_in(path: Path) -> int | None:
     try:
         with BoltFile.open(path) as database:
             return read_progress(database).consistent_index
-    except (Corrupt, OSError):
+    except Corrupt, OSError:
         return None

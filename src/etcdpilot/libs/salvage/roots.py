@@ -112,5 +112,5 @@ def sound_items(placed: PlacedLeaf, name: bytes) -> list[tuple[bytes, bytes]] | 
         return None
     try:
         return items if check is None or all(check(*each) for each in items) else None
-    except (DecodeError, Corrupt, ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except DecodeError, Corrupt, ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None

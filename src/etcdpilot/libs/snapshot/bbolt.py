@@ -81,12 +81,14 @@ class Leaf:
         if not count:
             return
         positions = words[1::4]
-        starts = list(map(add, positions, range(base, base + 16 * count, 16)))
-        ends = list(accumulate(map(add, words[2::4], words[3::4]), initial=starts[0]))
+        starts = list(map(add, positions, range(base, base + 16 * count, 16), strict=False))
+        ends = list(accumulate(map(add, words[2::4], words[3::4], strict=False), initial=starts[0]))
         self._end = ends.pop()
         if starts != ends:
             self._end = None
-        last = self._end or max(map(add, starts, map(add, words[2::4], words[3::4])))
+        last = self._end or max(
+            map(add, starts, map(add, words[2::4], words[3::4], strict=False), strict=False)
+        )
         if last > len(data) or min(starts) < base + 16 * count:
             raise Corrupt(f"an element of {where} points outside its page")
 

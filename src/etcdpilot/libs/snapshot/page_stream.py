@@ -25,7 +25,7 @@ def numbers_in_place(pages: memoryview, size: int, first: int) -> Iterator[int]:
     if not bbolt.LITTLE_ENDIAN:
         found.byteswap()
     numbers = range(first, first + len(found))
-    return compress(numbers, map(eq, found, numbers))
+    return compress(numbers, map(eq, found, numbers, strict=False))
 
 
 class PageStream:

@@ -4,7 +4,7 @@ but for additions."""
 import json
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.records import fields
@@ -21,7 +21,6 @@ from etcdpilot.libs.snapshot.table_values import (
 )
 from etcdpilot.libs.varint import signed
 
-T = TypeVar("T")
 MALFORMED = (ValueError, TypeError, KeyError, AttributeError, RecursionError)
 PERMISSIONS = {0: "read", 1: "write", 2: "readwrite"}
 
@@ -30,7 +29,7 @@ def read_tables(database: BoltFile) -> Tables:
     """All of them. Corrupt when an entry is not what etcd writes there; a missing bucket is an
     empty one."""
 
-    def entries(bucket: bytes, read: Callable[[bytes, bytes], T]) -> tuple[T, ...]:
+    def entries[T](bucket: bytes, read: Callable[[bytes, bytes], T]) -> tuple[T, ...]:
         try:
             return tuple(read(key, value) for key, value in database.table(bucket).items())
         except MALFORMED as wrong:
@@ -124,7 +123,7 @@ def _permission(message: bytes) -> StoredPermission:
     )
 
 
-def _as(kind: type[T], value: object) -> T:
+def _as[T](kind: type[T], value: object) -> T:
     if not isinstance(value, kind):
         raise TypeError(f"{kind.__name__} was expected, not {value!r}")
     return value

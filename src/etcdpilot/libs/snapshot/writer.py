@@ -42,7 +42,7 @@ def fill_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
     with path.open("r+b", buffering=1 << 20) as file:
         PageWriter(file, uncounted).write_database(buckets)
         file.seek(0)
-        file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+        file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[call-overload]
 
 
 def write_snapshot(
@@ -64,7 +64,7 @@ def write_snapshot(
             syncing = thread.submit(sync, partial)  # the disk works while the file is hashed
             if with_checksum:
                 file.seek(0)
-                file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+                file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[call-overload]
             syncing.result()
         if os.path.lexists(path):
             raise FileExistsError(path)

@@ -1,5 +1,7 @@
 """Which releases of etcd have learners, and which can list one as a voter."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -26,7 +28,7 @@ class HiddenLearner(MemberEntry):
     __slots__ = ()
 
     @classmethod
-    def of(cls, entry: MemberEntry) -> "HiddenLearner":
+    def of(cls, entry: MemberEntry) -> HiddenLearner:
         """Return this entry with its true role."""
         return cls(entry.id, entry.name, entry.peer_urls, entry.client_urls, is_learner=True)
 

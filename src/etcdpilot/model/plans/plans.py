@@ -1,5 +1,7 @@
 """Plans and their input."""
 
+from __future__ import annotations
+
 from dataclasses import field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
@@ -141,7 +143,7 @@ class Plan:
     changes: tuple[FileChange, ...] = ()
     new_client_urls: bool = False  # programs that have a list of them need another one
     continues: bool = False  # the rest can be planned only after these steps
-    loss: "LossReport | None" = field(default=None, compare=False)  # neither saved nor digested
+    loss: LossReport | None = field(default=None, compare=False)  # neither saved nor digested
     retention: RetentionCut | None = None  # it needs consent, also without steps
 
     @property

@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import wraps
 from itertools import takewhile
-from typing import ClassVar, Concatenate, ParamSpec, TypeVar
+from typing import ClassVar, Concatenate
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
@@ -47,11 +47,9 @@ RESTORE_VALUES = (
     "DIR, NAME and PEER-URL are those of that member. MEMBERS is NAME=PEER-URL of every member that is "
     "restored, with commas. etcdutl is in etcd's release archive: https://etcd.io/docs/latest/install/"
 )
-AnyManager = TypeVar("AnyManager", bound="Manager")
-Arguments = ParamSpec("Arguments")
 
 
-def copy_first(
+def copy_first[AnyManager: "Manager", **Arguments](
     steps: Callable[Concatenate[AnyManager, Arguments], Remedy],
 ) -> Callable[Concatenate[AnyManager, Arguments], Remedy]:
     """Make these steps begin with the caveat of their manager, if it has one."""

@@ -1,6 +1,8 @@
 """Users and roles of etcd's access control: as the cluster file lists them under `auth`, and as the
 cluster has them."""
 
+from __future__ import annotations
+
 import hashlib
 from enum import Enum
 from urllib.parse import quote
@@ -35,7 +37,7 @@ class Grant:
     def keys(self) -> tuple[str, str]:
         return self.key, self.end
 
-    def covers(self, other: "Grant") -> bool:
+    def covers(self, other: Grant) -> bool:
         """Tell whether this grant permits all that the other one does."""
         if self.access not in (Access.READWRITE, other.access):
             return False

@@ -89,7 +89,7 @@ class Holder:
             return (
                 duration((now - datetime.fromisoformat(match[1])).total_seconds()) if match else ""
             )
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return ""
 
 

@@ -61,7 +61,7 @@ class Retention:
         """Return the retention that keeps what either of the two keeps."""
         keep = None
         if self.keep and other.keep:
-            keep = RetentionPolicy(*map(max, astuple(self.keep), astuple(other.keep)))
+            keep = RetentionPolicy(*map(max, astuple(self.keep), astuple(other.keep), strict=False))
         return Retention(keep, max(self.stream, other.stream))
 
     def cuts(self, before: Retention) -> list[str]:

@@ -1,5 +1,7 @@
 """Steps that restore a whole cluster."""
 
+from __future__ import annotations
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
@@ -52,7 +54,7 @@ class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
         """Declare that the member's deleted files are rescued."""
         return {DataEffect.RESCUES: self.hosts}
 
-    def repeated(self) -> "KeepDeletedFiles":
+    def repeated(self) -> KeepDeletedFiles:
         """Return a step that copies the same files again, to catch writes since the first copy."""
         because = "clients may have written since the first"
         return KeepDeletedFiles(self.member, self.pid, self.data, because, is_repeated=True)

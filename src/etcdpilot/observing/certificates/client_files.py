@@ -35,7 +35,7 @@ def look_at_client(client: IssuedClient, state: StateFolder) -> SeenClient:
     try:
         text = read_regular(Path(client.paths[0]))
         facts = read_certificate(text)
-    except (OSError, SpecError):
+    except OSError, SpecError:
         return SeenClient(with_estimate(client), None)
     if facts.fingerprint == client.fingerprint:
         return SeenClient(with_estimate(client).with_certificate(facts), facts)
@@ -64,7 +64,7 @@ def is_same_client(
         return False
     try:
         has_key = key_matches(read_regular(Path(client.paths[1])), text)
-    except (OSError, SpecError):
+    except OSError, SpecError:
         return False
     return has_key and bool(chain_or_nothing(text, state.read(CLIENT_CA) or b""))
 

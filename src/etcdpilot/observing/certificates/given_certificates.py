@@ -264,7 +264,7 @@ def read(path: Path) -> bytes | None:
     try:
         require_trusted(path, "The certificate file", there=True)
         return read_bytes(path, PEM_FILE)
-    except (OSError, UnreadableFile):
+    except OSError, UnreadableFile:
         return None
 
 

@@ -32,7 +32,7 @@ async def newest_credentials(
                 clean_pem(await driver.read(x), f"{x} on {name}", is_key=x == paths.server_key)
                 for x in (paths.server_cert, paths.server_key, paths.client_ca)
             ]
-        except (HostFailed, FileNotFoundError, SpecError):
+        except HostFailed, FileNotFoundError, SpecError:
             return None
         return KeptPair(certificate.decode(), key.decode()), authority.decode()
 

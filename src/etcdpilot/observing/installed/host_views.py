@@ -86,7 +86,7 @@ async def with_host_view(member: InstalledMember, *, has_shell: bool = True) -> 
             "looking at its etcd", UNLESS_KILLED + SAME_PROCESS + COMPARE_START + script, *arguments
         )
         said = complete_answers(printed)
-    except (HostFailed, ValueError):
+    except HostFailed, ValueError:
         return unseen(member)
     variables = dict(each.partition("=")[::2] for each in said["variable"])
     options = environment_options(variables) | flag_options(tuple(said["word"][1:]))
@@ -110,7 +110,7 @@ async def with_host_view(member: InstalledMember, *, has_shell: bool = True) -> 
         return unseen(member)
     try:
         return replace(member, seen=replace(view, has_proxy=await has_proxy(member)))
-    except (HostFailed, TimeoutError):
+    except HostFailed, TimeoutError:
         return replace(member, seen=view)
 
 

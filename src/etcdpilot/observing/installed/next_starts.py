@@ -51,7 +51,7 @@ async def next_start_from(said: Answers, member: InstalledMember) -> NextStart |
         age = float(said.first("uptime")) - int(said.first("status").split()[19]) / TICKS
         began = float(said.first("now")) - age
         changed, renewed = (changed_since(began, said[each]) for each in ("changed", "renewed"))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None
     is_contained = member.engine or member.is_static_pod
     needs, unmet = start_needs(member), list(unmet_needs(said))

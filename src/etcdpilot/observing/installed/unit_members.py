@@ -46,7 +46,7 @@ def of_unit(
     except PermissionError:
         if any(map(STARTS_ETCD.search, command)) or NAMED_AS_MEMBER.fullmatch(name):
             yield replace(member, is_hidden=True, is_data_guessed=True)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
 
 

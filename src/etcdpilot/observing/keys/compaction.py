@@ -75,7 +75,7 @@ async def written_after(client: CoreClient, revision: int, now: int, in_use: int
         end, start = start, max(revision, start - step)
         try:
             written += await asyncio.wait_for(watched_bytes(client, start + 1, end), WATCH_SECONDS)
-        except (EtcdError, TimeoutError):
+        except EtcdError, TimeoutError:
             return None
     return written
 

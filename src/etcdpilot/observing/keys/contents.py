@@ -127,7 +127,7 @@ async def lease_ids(client: CoreClient) -> set[int] | None:
     """None if this user may not list them, or this release cannot."""
     try:
         return set(await client.leases.list(timeout=SECONDS))
-    except (Denied, Unsupported):
+    except Denied, Unsupported:
         return None
 
 

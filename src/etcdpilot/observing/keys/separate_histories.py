@@ -173,7 +173,7 @@ async def has_forked(member: CoreClient, other: CoreClient, revision: int) -> bo
             if write is not None:
                 writes.append(digested(write))
         return have_diverged(await counterparts(other, writes))
-    except (Compacted, ClusterFailed):
+    except Compacted, ClusterFailed:
         return False
 
 

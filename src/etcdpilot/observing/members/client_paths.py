@@ -72,7 +72,7 @@ async def release_at(session: HttpSession) -> Version | None:
     port does not speak HTTP."""
     try:
         answer = await session.request("GET", "/version", first=1024)
-    except (NotHttp, ConnectionResetError):
+    except NotHttp, ConnectionResetError:
         return None
     if answer.status != 200:
         raise ValueError(f"/version answered {answer.status}")
@@ -106,7 +106,7 @@ async def gateway_at(session: HttpSession, release: Version) -> GatewayAnswer:
 def fields_of(answer: HttpResponse) -> dict[str, object]:
     try:
         document = json.loads(answer.body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return document if isinstance(document, dict) else {}
 
@@ -168,7 +168,7 @@ async def obstacle_at(
         return Obstacle.REFUSED
     except ssl.SSLCertVerificationError as error:
         return Obstacle.NOT_IN_SANS if error.verify_code in HOST_MISMATCH else None
-    except (ssl.SSLError, ConnectionError, ValueError):
+    except ssl.SSLError, ConnectionError, ValueError:
         return None
     except OSError:
         return Obstacle.SILENT
@@ -186,7 +186,7 @@ async def has_scheme(url: MemberUrl, within: float) -> bool:
             answer = await get(Endpoint.parse(str(url)), "/version", unverifying_context(None))
     except ssl.SSLError as error:
         return "ALERT" in (error.reason or "")  # it wants a certificate
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return "etcdserver" in fields_of(answer)
 

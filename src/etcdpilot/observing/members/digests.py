@@ -155,7 +155,7 @@ async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) ->
             if answer is None or answer.revision != revision:
                 is_idle, answer = False, await hash_at(revision)
             hashes[name] = Known(answer)
-        except (Compacted, Unsupported):
+        except Compacted, Unsupported:
             return None
         except ClusterFailed as error:
             hashes[name] = without_digest(error)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Set
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
@@ -28,7 +28,6 @@ from etcdpilot.observing.members.raft_roles import QUICK_BYTES, THOROUGH_BYTES, 
 if TYPE_CHECKING:  # with gRPC
     from etcdpilot.etcd.client import CoreClient
 
-Value = TypeVar("Value")
 
 # `status` must answer within a second. A command that changes the cluster waits longer, because it
 # must not take a slow member for one that is down. Distant members get more time: connecting, the
@@ -190,7 +189,7 @@ async def statuses_of(
     return tuple(zip(names, found, strict=True))
 
 
-async def unless_in_vain(
+async def unless_in_vain[Value](
     request: Awaitable[Known[Value] | Unknown],
     asking: Awaitable[Statuses],
     may_answer: Callable[[Known[MemberStatus] | Unknown], bool],
@@ -262,7 +261,7 @@ async def alarms(
     return await outcome(connection.client().maintenance.alarms(timeout=within))
 
 
-async def outcome(call: Awaitable[Value]) -> Known[Value] | Unknown:
+async def outcome[Value](call: Awaitable[Value]) -> Known[Value] | Unknown:
     """Return the answer to a call, or why there is none."""
     try:
         return Known(await call)

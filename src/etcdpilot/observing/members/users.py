@@ -113,7 +113,7 @@ async def ask_whether_enabled(connection: ClusterConnection) -> bool | None:
             return await is_enabled(connection)
     except Denied:
         return True
-    except (ClusterFailed, TimeoutError):
+    except ClusterFailed, TimeoutError:
         return None
 
 

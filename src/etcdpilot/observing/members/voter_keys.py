@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.agreement import SILENT, Voters
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import ALONE, Digests, Effort, outliers_in
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.plans.agreement import SILENT, Voters
 from etcdpilot.observing.members.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 

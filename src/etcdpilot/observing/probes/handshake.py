@@ -207,7 +207,7 @@ async def served_chain(
             session = TlsSession(reader, writer, context, target.expected_name)
             try:
                 await session.shake_hands()
-            except (ssl.SSLError, Closed):
+            except ssl.SSLError, Closed:
                 pass  # a TLS 1.2 listener that requires a client certificate has sent its own before
             return session.chain
     except OSError:

@@ -3,7 +3,6 @@
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
@@ -13,10 +12,10 @@ from etcdpilot.model.reports.evidence import MemberMetrics
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.probes.metrics import read_metrics
 
-Value = TypeVar("Value")
 
-
-async def within_time(asking: Awaitable[Value], what: str, within: float) -> Known[Value] | Unknown:
+async def within_time[Value](
+    asking: Awaitable[Value], what: str, within: float
+) -> Known[Value] | Unknown:
     """The result of requests over HTTP."""
     try:
         async with asyncio.timeout(within):
@@ -38,7 +37,7 @@ def context_of(connection: ClusterConnection) -> ssl.SSLContext | None:
         return None
     try:
         return context_for(connection.credentials)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -56,7 +55,7 @@ async def page_in(session: HttpSession, path: str, within: float) -> Known[HttpR
     return found
 
 
-def read_page(
+def read_page[Value](
     found: Known[HttpResponse] | Unknown, read: Callable[[str], Value]
 ) -> Known[Value] | Unknown:
     if isinstance(found, Unknown):

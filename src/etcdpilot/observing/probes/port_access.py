@@ -75,7 +75,7 @@ async def best_access(ports: Sequence[AdvertisedPort]) -> PortAccess:
     for port in ports:
         try:
             tried.append(await access_to(port))
-        except (HostFailed, TimeoutError):
+        except HostFailed, TimeoutError:
             tried.append(PortAccess(port.member, port.url, PortReach.UNDECIDED))
         if tried[-1].reach.is_passable:
             return tried[-1]
@@ -180,7 +180,7 @@ async def knock_from_here(url: MemberUrl, seconds: float) -> bool | None:
     try:
         async with asyncio.timeout(scaled(seconds)):
             writer = await dialer.connect_directly(url.host, url.port)
-    except (socket.gaierror, UnicodeError):
+    except socket.gaierror, UnicodeError:
         return None
     except OSError:
         return False

@@ -119,13 +119,13 @@ def read_members(answer: HttpResponse) -> tuple[MemberEntry, ...]:
             )
             for each in json.loads(answer.body)
         )
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+    except ValueError, TypeError, KeyError, OverflowError, RecursionError:
         return ()
 
 
 def read_version(answer: HttpResponse) -> str | None:
     try:
         text = str(json.loads(answer.body)["etcdserver"])
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
     return text if RELEASE.fullmatch(text) else None

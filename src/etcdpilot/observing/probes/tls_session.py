@@ -5,7 +5,6 @@ import ssl
 from asyncio import StreamReader, StreamWriter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any
 
 from etcdpilot.etcd.transport import dialer
 
@@ -51,14 +50,7 @@ class TlsSession:
     @property
     def chain(self) -> tuple[bytes, ...]:
         """The certificates that the listener has shown, in DER, the leaf first."""
-        # `get_unverified_chain` is public from Python 3.13 on. The inner object has it before, and
-        # also returns the chain during the handshake.
-        inner: Any = getattr(self._tls, "_sslobj", None)
-        certificates = inner.get_unverified_chain() if inner is not None else None
-        return tuple(
-            ssl.PEM_cert_to_DER_cert(certificate.public_bytes())
-            for certificate in certificates or ()
-        )
+        return tuple(self._tls.get_unverified_chain())
 
     async def shake_hands(self) -> None:
         """ssl.SSLError with the alert or our own check's result; `Closed` without one."""

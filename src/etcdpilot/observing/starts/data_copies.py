@@ -6,7 +6,6 @@ import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
@@ -22,8 +21,6 @@ from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing.starts.data_damage import data_report, raft_snapshot
 from etcdpilot.observing.starts.data_files import read_entries
 
-T = TypeVar("T")
-
 
 @asynccontextmanager
 async def copy_of_data(
@@ -38,7 +35,7 @@ async def copy_of_data(
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
 
-async def read_at_rest(data: Path, read: Callable[[], Awaitable[T]]) -> T:
+async def read_at_rest[T](data: Path, read: Callable[[], Awaitable[T]]) -> T:
     """Read a copy. If a file that it only links to changes meanwhile, read a real copy instead."""
     try:
         result = await read()

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from etcdpilot.hosts.data_directory.data_files import LIST, listed_files
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, DOING, READ_BLOCKS, RunScript
@@ -34,7 +34,6 @@ from etcdpilot.observing.starts.data_damage import (
     written_pieces,
 )
 
-T = TypeVar("T")
 DATA_SECONDS = 30.0
 TURN_SECONDS = 10 * DATA_SECONDS
 BYTES_WITHOUT_TURN = 8 << 20
@@ -113,7 +112,7 @@ async def files_at(run: RunScript, place: MemberLocation) -> tuple[ListedFile, .
         raise HostFailed(place.name, f"The files in {place.data} could not be listed.") from None
 
 
-async def in_pieces(
+async def in_pieces[T](
     run: RunScript, reader: Callable[[ReadPiece], T], turn: asyncio.Lock | None = None
 ) -> Known[T] | Unknown:
     """Run a blocking reader, whose reads become scripts.

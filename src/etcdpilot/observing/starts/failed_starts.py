@@ -75,7 +75,7 @@ async def has_same_stamps(run: RunScript, examination: StartEvidence) -> bool:
     try:
         async with asyncio.timeout(scaled(PROBE_SECONDS)):
             return are_same(examination.files, await files_at(run, examination.location))
-    except (HostFailed, TimeoutError):
+    except HostFailed, TimeoutError:
         return False
 
 
@@ -217,7 +217,7 @@ def evidence_in(
         free_bytes=blocks * block if block else None,
         free_inodes=inodes if all_inodes else None,
         listeners=listeners,
-        bad_files=tuple(map(failed_start_scripts.bad_file, *bad)),
+        bad_files=tuple(map(failed_start_scripts.bad_file, *bad, strict=False)),
         used_files=tuple(map(failed_start_scripts.listed_file, said["used"])),
         unit=unit,
         is_read_only=bool(said["mounted"]),

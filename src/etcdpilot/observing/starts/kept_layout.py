@@ -1,5 +1,7 @@
 """Groups the folders around a member's data into copies, by their names and without I/O."""
 
+from __future__ import annotations
+
 import posixpath
 import re
 from collections.abc import Iterator
@@ -56,7 +58,7 @@ class KeptFiles:
         files = {self.database, *(x for folder in folders for x in folder.files.values())}
         return sum(each.used for each in files if each)
 
-    def with_wal(self, wal: DiskFolder) -> "KeptFiles":
+    def with_wal(self, wal: DiskFolder) -> KeptFiles:
         return replace(self, wal=wal, parts=(*self.parts, wal.real))
 
 

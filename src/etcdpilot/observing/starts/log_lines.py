@@ -16,7 +16,7 @@ def lines_in(text: str) -> tuple[LogLine, ...]:
 def line_of(text: str) -> LogLine:
     try:
         fields = json.loads(text) if text.startswith("{") else {}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = {}
     if "msg" not in fields or "level" not in fields:
         return LogLine(clean(text), "", "", clean(text))

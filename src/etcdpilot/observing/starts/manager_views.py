@@ -116,7 +116,7 @@ def inspected(text: str) -> Inspected:
     """Return the container in the output of `inspect`, or nothing."""
     try:
         (container,) = json.loads(text)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return {}
     return container if isinstance(container, dict) and "State" in container else {}
 

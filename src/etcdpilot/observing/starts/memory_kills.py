@@ -53,7 +53,7 @@ async def memory_kills(member: InstalledMember, engine: Engine) -> MemoryKills |
         return parse_kills(
             answers(printed), EditTarget(member.name, member.host, member.where), engine
         )
-    except (HostFailed, ValueError):
+    except HostFailed, ValueError:
         return None
 
 

@@ -7,7 +7,7 @@ the first reads them. `hosts/scripts/file_stamps.py` says why a stamp is a proof
 import threading
 import time
 from collections.abc import Callable, Hashable, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 
@@ -23,12 +23,11 @@ class FileReading(Protocol):
         """Tell whether it is small and shows no damage, which may be that of one read only."""
 
 
-R = TypeVar("R", bound=FileReading)
 READINGS: dict[Hashable, tuple[float, Any]] = {}  # with their times, the oldest first
 READINGS_LOCK = threading.Lock()
 
 
-def read_once(
+def read_once[R: FileReading](
     place: MemberLocation,
     files: Sequence[ListedFile],
     read: ReadPiece,

@@ -24,7 +24,7 @@ def logged_members(v2_store: bytes | None, changes: Iterable[bytes]) -> tuple[Me
         members = {} if v2_store is None else members_in(json.loads(v2_store))
         for change in changes:
             apply_change(members, dict(fields(change)))
-    except (Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return ()
     return tuple(members.values())
 

@@ -3,6 +3,8 @@
 Every recovery and rebuild asks `decide`, on every platform. They differ only in their `SourceWish`.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial
@@ -10,8 +12,8 @@ from itertools import combinations
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.lost_writes import Loss, LossKind, lacking
+from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.clearance import PlannedLoss
-from etcdpilot.model.reports.conflicts import RecordConflict
 from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways, may_have_forked
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import (
@@ -87,7 +89,7 @@ class SourceDecision:
         """Tell whether this decision loses writes, or abandons another history that has some."""
         return bool(self.loss.others or self.loss.writes)
 
-    def with_file(self, file: RestoreSource) -> "SourceDecision":
+    def with_file(self, file: RestoreSource) -> SourceDecision:
         """Return this decision with the user's snapshot file as its source, and the resulting loss.
 
         This is a second stage, because the file is verified only if it is taken.

@@ -22,7 +22,7 @@ from etcdpilot.libs.snapshot.records import key_value, revision_of
 from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.entries import WalEntries
-from etcdpilot.model.reports.conflicts import RecordConflict
+from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.copies import differ_both_ways
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import RestoreSource

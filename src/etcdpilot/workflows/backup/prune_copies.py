@@ -4,6 +4,8 @@ The caller holds the locks. The guards are asked before the question, and again 
 deletes, because people work on the hosts without a lock.
 """
 
+from __future__ import annotations
+
 import asyncio
 import os
 import posixpath
@@ -241,7 +243,7 @@ class CopyPruner:
             files, members = self.as_files(copy), self.members_beside(copy)
             return await delete_files(run, files, members, fingerprint)
 
-    def claim(self, copy: KeptPlace) -> "KeptClaim":
+    def claim(self, copy: KeptPlace) -> KeptClaim:
         from etcdpilot.drivers.kept_claims import KeptClaim
 
         assert self.context is not None

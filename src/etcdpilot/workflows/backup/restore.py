@@ -1,5 +1,7 @@
 """Restores a whole cluster from a snapshot. `recovery.py` uses the members' own data."""
 
+from __future__ import annotations
+
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -79,7 +81,7 @@ class SnapshotFile:
     fetched: bool
 
     @classmethod
-    def of(cls, file: BackupInput, terms: Terms) -> "SnapshotFile":
+    def of(cls, file: BackupInput, terms: Terms) -> SnapshotFile:
         """Return an opened backup, kept copy or recorded moment as the file of a restore."""
         terms = replace(terms, unchecked=file.unchecked)
         return cls(file.path, file.name, terms, file.is_temporary)

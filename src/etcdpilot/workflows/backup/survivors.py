@@ -45,7 +45,7 @@ from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.reports.conflicts import RecordConflict
+from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.raft_logs import Relation

@@ -38,7 +38,7 @@ async def leaving_nothing_unpacked(context: LockedContext, command: str) -> Asyn
     """
     try:
         yield
-    except (Exception, asyncio.CancelledError, KeyboardInterrupt):
+    except Exception, asyncio.CancelledError, KeyboardInterrupt:
         if not context.wanted.is_from_resource:
             await remove_unpacked(context)
         raise
@@ -83,6 +83,6 @@ async def remove_from(name: str, context: LockedContext) -> bool:
     try:
         async with asyncio.timeout(REMOVAL_SECONDS):
             await driver_of(context.wanted, name, context.hosts).discard_restored_data()
-    except (EtcdpilotError, TimeoutError):
+    except EtcdpilotError, TimeoutError:
         return False
     return True

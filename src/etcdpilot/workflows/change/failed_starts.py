@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import replace
 from functools import wraps
-from typing import TYPE_CHECKING, Any, ParamSpec
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.diagnosing.cluster_state import (
     STARTING_SECONDS,
@@ -37,10 +37,9 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 GLANCE_SECONDS = 5.0
-Arguments = ParamSpec("Arguments")
 
 
-def again_after_restart(
+def again_after_restart[**Arguments](
     diagnose: Callable[Arguments, Coroutine[Any, Any, Diagnosis]],
 ) -> Callable[Arguments, Coroutine[Any, Any, Diagnosis]]:
     """Wrap a diagnosis so that it runs once more if a member restarted while it was probed."""

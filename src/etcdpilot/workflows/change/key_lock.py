@@ -193,7 +193,7 @@ def holder_of(value: bytes) -> Holder:
     try:
         fields = json.loads(value)
         return Holder.parse("", str(fields["owner"]), str(fields["step"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return Holder.parse("", value.decode(errors="replace"), "")
 
 

@@ -70,7 +70,7 @@ async def outdated_before_errors(context: ClusterContext) -> AsyncIterator[None]
     """Turn an error in the block into Outdated, if the members have an ID that is new to us."""
     try:
         yield
-    except (Busy, NotInCharge, Outdated):
+    except Busy, NotInCharge, Outdated:
         raise
     except EtcdpilotError:
         await require_known_identity(context)

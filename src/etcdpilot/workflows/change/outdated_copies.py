@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
@@ -36,7 +36,6 @@ HINT_SECONDS = 5.0  # with the login, if only the explanation of an error depend
 # If kubeadm decides on the members, the other sections of a cluster file only describe its work.
 OWN_SECTIONS = ("backup.", "upkeep.", "state.")
 WRITTEN_BY_REPAIR = "adopted/*/cluster.yaml"
-Result = TypeVar("Result")
 
 
 def cluster_ids_of(state: StateFolder) -> tuple[str, ...]:
@@ -240,7 +239,7 @@ async def outdated_first(
 
     try:
         yield
-    except (Busy, NotInCharge, Outdated):
+    except Busy, NotInCharge, Outdated:
         raise
     except EtcdpilotError:
         answer = None
@@ -256,7 +255,7 @@ async def outdated_first(
         raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
 
 
-async def if_current(
+async def if_current[Result](
     context: ClusterContext, planning: Awaitable[Result], before_edit: FileText | None = None
 ) -> Result:
     """Return the result of `planning`, but raise Outdated if the state or cluster file is old.

@@ -78,7 +78,7 @@ async def follow_plans(
             await follow_plan(stage, plan, generations)
             if not plan.continues or is_saved_plan:
                 break
-        except (ClusterFailed, HostFailed):
+        except ClusterFailed, HostFailed:
             if context.former_start is not FormerStart.PLANNED or is_saved_plan:
                 raise
             context.former_start = FormerStart.FAILED  # so the next plan tries the edit

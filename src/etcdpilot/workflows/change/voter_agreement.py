@@ -1,6 +1,6 @@
 """Refuses a join, or the removal of a serving member, unless the voters' keys allow it.
 
-This is the part of the gate that rests on a complete comparison. `model/etcd/agreement.py` has the
+This is the part of the gate that rests on a complete comparison. `model/plans/agreement.py` has the
 rule for joins, which the promotion applies again.
 """
 
@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.database.data import choosing_a_side, differences_in
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_DATA
-from etcdpilot.model.etcd.agreement import ComparedVoters, Voters, own_failures, unread_refusal
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
+from etcdpilot.model.plans.agreement import ComparedVoters, Voters, own_failures, unread_refusal
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState

@@ -57,7 +57,7 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         return
     try:
         await assume_certificates(wanted, state, hosts)
-    except (ClusterFailed, HostFailed, SpecError):
+    except ClusterFailed, HostFailed, SpecError:
         if markers and wanted.issues_certificates:
             return
         raise

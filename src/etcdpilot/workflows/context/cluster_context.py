@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
     from etcdpilot.backups.save import Saved
     from etcdpilot.hosts.data_directory.member_data import MemberData
-    from etcdpilot.model.etcd.agreement import ComparedVoters
     from etcdpilot.model.etcd.comparison import MatchingKeys
+    from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.clearance import Clearance
     from etcdpilot.model.reports.copies import DataCopy

@@ -50,8 +50,8 @@ async def accepted_at(
     try:
         async with asyncio.timeout(scaled(TRIAL_SECONDS)):
             await get(Endpoint(*address, secure=True), "/version", context_for(of_host))
-    except (TimeoutError, ConnectionRefusedError):  # it is down, so its files decide
+    except TimeoutError, ConnectionRefusedError:  # it is down, so its files decide
         return of_host if chain_or_nothing(own.certificate, own.ca) else of_others
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return of_others
     return of_host

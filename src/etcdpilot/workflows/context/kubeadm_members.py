@@ -121,7 +121,7 @@ async def view_in_data(name: str, cluster_id: str, hosts: ClusterHosts) -> Known
         if host.data.cluster_id not in ("", cluster_id):
             return None
         data = (await examine(driver.run_script, driver.member_location())).data
-    except (HostFailed, ValueError):
+    except HostFailed, ValueError:
         return None
     report = data.value if isinstance(data, Known) else DataReport()
     release, index = host.node.release if host.node else None, max(report.applied, report.logged)

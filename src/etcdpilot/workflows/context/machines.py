@@ -85,7 +85,7 @@ def first_options_on_disk(member: MemberSpec) -> dict[str, str]:
 
     try:
         guard, script = Path(guard_path(member)).read_text(), Path(script_path(member)).read_text()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
     is_of_it = Text(guard).sha256 == first_release.GUARD_SHA256
     return dict(re.findall(r"^  --([a-z-]+)=(\S+)", script, re.MULTILINE)) if is_of_it else {}

@@ -154,7 +154,7 @@ async def require_forwarding(api: KubeApi, pod: PodSettings, port: int) -> None:
     except KubeForbidden as error:
         error.advice = Remedy(error.advice, "It needs `get` and `create` on pods/portforward.")
         raise
-    except (KubeFailed, TimeoutError):
+    except KubeFailed, TimeoutError:
         return
 
 

@@ -91,5 +91,5 @@ def listener_among(own: list[str], member: InstalledMember) -> OwnListener:
 def is_certified(host: str, member: InstalledMember) -> bool:
     try:
         return covers(read_certificate(member.machine.read(member.path("cert-file"))), host)
-    except (OSError, SpecError):
+    except OSError, SpecError:
         return False

@@ -126,7 +126,7 @@ async def require_consent_of_resource(wanted: ClusterSpec, command: str, *, edit
     try:
         api = api_factory.open_api(pods.kubeconfig, pods.context)
         resource = await api.get(ETCD_CLUSTER, name.namespace, name.name)
-    except (KubeForbidden, KubeNotFound):  # most clusters have no operator
+    except KubeForbidden, KubeNotFound:  # most clusters have no operator
         resource = None
     if pods.resource and (resource is None or pods.resource != revision_of(resource)):
         raise StalePlanError(

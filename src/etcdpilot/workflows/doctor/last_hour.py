@@ -98,7 +98,7 @@ async def with_repetitions_confirmed(
         await asyncio.sleep(PAUSE_SECONDS)
         try:
             text = await asyncio.wait_for(log.recent(FEW_LINES), scaled(SECONDS))
-        except (EtcdpilotError, TimeoutError):
+        except EtcdpilotError, TimeoutError:
             break  # the first reading stands
         ahead = timedelta(seconds=int(clock))
         events = events_in(recent.member, text.splitlines(), datetime.now(UTC), ahead)

@@ -73,7 +73,7 @@ async def checked_in_time(newest: LastBackup, context: ClusterContext, *, deep: 
             if backup is None:
                 return HashCheck(HashResult.UNREAD, "its store is not in the cluster file")
             return await checked(backup, context.state, deep=deep)
-    except (FileNotFoundError, NotThere):
+    except FileNotFoundError, NotThere:
         return HashCheck(HashResult.MISSING)
     except TimeoutError:
         return HashCheck(HashResult.UNREAD, "reading it took too long")

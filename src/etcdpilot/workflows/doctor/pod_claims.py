@@ -24,7 +24,7 @@ async def may_lack_claims(wanted: ClusterSpec, members: int) -> bool:
     try:
         async with asyncio.timeout(HOST_SECONDS):
             claims = await kube_of(place).list(CLAIM, place.namespace, labels=labels)
-    except (KubeFailed, TimeoutError):
+    except KubeFailed, TimeoutError:
         return True
     return len(claims) < members or any(Claim(each).is_going for each in claims)
 
@@ -35,5 +35,5 @@ async def may_cut_off_clients(wanted: ClusterSpec) -> bool:
     try:
         async with asyncio.timeout(HOST_SECONDS):
             return not shared.leads_to_members(await shared.client_service())
-    except (KubeFailed, TimeoutError):
+    except KubeFailed, TimeoutError:
         return True

@@ -194,7 +194,7 @@ def with_timer_findings(
     """
     try:
         added = timer_findings(wanted, root, diagnosis.evidence.now, by_timer=by_timer)
-    except (EtcdpilotError, OSError):  # the diagnosis reports a state that cannot be read
+    except EtcdpilotError, OSError:  # the diagnosis reports a state that cannot be read
         return diagnosis
     findings = list(diagnosis.findings)
     for new in added:

@@ -4,6 +4,8 @@ Each key has its own condition. That misses one case: a key that somebody create
 again is missing as before. So a watch runs meanwhile, and such a key is left out, or deleted again.
 """
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
 from dataclasses import dataclass, field, replace
@@ -100,7 +102,7 @@ async def plan_undo(
     return UndoPlan(prefix, revision, tuple(reversals), tuple(expired), tuple(leased))
 
 
-async def plan_taking_back(client: CoreClient, work: "KeyUndo") -> tuple[UndoPlan, list[bytes]]:
+async def plan_taking_back(client: CoreClient, work: KeyUndo) -> tuple[UndoPlan, list[bytes]]:
     """Plan to take back what `work` has written, and return the keys that this leaves alone.
 
     Those have been changed by somebody else since.

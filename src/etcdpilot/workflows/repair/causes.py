@@ -9,9 +9,9 @@ from etcdpilot.model.code_names import (
     NO_QUORUM,
     UNREACHABLE_FROM_HERE,
 )
-from etcdpilot.model.etcd.agreement import own_failures
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.next_step import Question, Repair
+from etcdpilot.model.plans.agreement import own_failures
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import kind_of, merged

@@ -64,7 +64,7 @@ async def foreign_members_locked(
                 await held.enter_async_context(hosts_locked(context, state))
             except Busy:
                 raise
-            except (ClusterFailed, Refused):  # no login, or several clusters answer
+            except ClusterFailed, Refused:  # no login, or several clusters answer
                 pass
 
         async def confirm() -> None:

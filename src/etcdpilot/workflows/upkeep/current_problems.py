@@ -42,7 +42,7 @@ def with_open_problems(diagnosis: Diagnosis, root: Path) -> Diagnosis:
     try:
         if not state.read(TASKS).open_problems:
             return diagnosis
-    except (EtcdpilotError, OSError):  # the diagnosis reports a state that cannot be read
+    except EtcdpilotError, OSError:  # the diagnosis reports a state that cannot be read
         return diagnosis
     from etcdpilot.diagnosing.recorded_problems import with_recorded_problems
 

@@ -58,7 +58,7 @@ async def renew_where_possible(
     while True:
         try:
             return await renew_own_certificates(cluster, without), errors
-        except (Busy, NotInCharge, Outdated, Postponed, Proposed):
+        except Busy, NotInCharge, Outdated, Postponed, Proposed:
             if errors:
                 return [], errors
             raise  # the task `doctor` watches the dates meanwhile

@@ -9,8 +9,8 @@ import pytest
 from etcdpilot.etcd import errors
 from etcdpilot.etcd.errors import EtcdError, Failure
 from etcdpilot.etcd.transport import methods
-from etcdpilot.etcd.transport.calls import Calls, TryFailed
-from etcdpilot.etcd.transport.failures import FailureMeaning, classify_failure, error_of
+from etcdpilot.etcd.transport.calls import Calls
+from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
 from etcdpilot.model.errors import ClusterFailed
 
 REFUSED = "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:1: Failed to connect to remote host"

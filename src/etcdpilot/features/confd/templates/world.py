@@ -24,7 +24,7 @@ class SrvAnswer:
 def _addresses(name: str) -> Sequence[str]:
     try:
         found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ()
     return sorted({str(address[4][0]) for address in found})
 
@@ -36,7 +36,7 @@ def _services(service: str, protocol: str, name: str) -> Sequence[SrvAnswer]:
     asked = f"_{service}._{protocol}.{name}" if service or protocol else name
     try:
         answers = dns.resolver.resolve(asked, "SRV", lifetime=5)
-    except (dns.exception.DNSException, OSError):
+    except dns.exception.DNSException, OSError:
         return ()
     return [SrvAnswer(str(one.target), one.port, one.priority, one.weight) for one in answers]
 

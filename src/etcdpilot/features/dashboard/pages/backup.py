@@ -15,7 +15,7 @@ from etcdpilot.console.text import printable
 from etcdpilot.etcd.api.txn import Get
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
-from etcdpilot.features.dashboard.earlier_keys import Scope
+from etcdpilot.features.dashboard.earlier_keys import KeyScope
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_tree import PART
 from etcdpilot.features.dashboard.layout import Page, Visit, link_to, plan_address
@@ -138,7 +138,7 @@ def groups_view(visit: Visit, name: str, found: BackupChanges) -> Html:
         text, scope = ("Bring back", "") if counts["deleted"] else ("Undo", "yes")
         # The folders in it may have rows of their own.
         is_divided = any(each != prefix and each.startswith(prefix) for each in found.counts)
-        only = Scope.FOLDER if is_divided else Scope.BELOW
+        only = KeyScope.FOLDER if is_divided else KeyScope.BELOW
         undo = link_to(cluster, "undo", prefix=prefix, only=only.value, backup=name, all=scope)
         listing = link_to(cluster, "backup", name=name, prefix=prefix) + "#keys"
         numbers = [whole(counts[word] or None) for word in KINDS]
@@ -189,7 +189,7 @@ def keys_view(visit: Visit, name: str, found: BackupChanges) -> Html:
             cluster,
             "undo",
             prefix=key,
-            only=Scope.KEY.value,
+            only=KeyScope.KEY.value,
             backup=name,
             show="values",
             all=int(word != "deleted"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.results.values import read
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.api.txn import Aspect, Delete, If, Put
-from etcdpilot.features.dashboard.earlier_keys import Scope
+from etcdpilot.features.dashboard.earlier_keys import KeyScope
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_values import (
     difference_view,
@@ -110,7 +110,7 @@ def key_view(
     if now is None:
         back = button(
             "Bring it back from a backup or a moment",
-            link_to(cluster, "undo", prefix=key, only=Scope.KEY.value),
+            link_to(cluster, "undo", prefix=key, only=KeyScope.KEY.value),
         )
         return notice("warn", tag("p", "This key does not exist now."), back)
     lease = f" · lease {lease_text(now.lease)}" if now.lease else ""

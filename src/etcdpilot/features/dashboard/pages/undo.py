@@ -9,7 +9,7 @@ from typing import Any
 
 from etcdpilot.console.text import printable
 from etcdpilot.features.dashboard.earlier_keys import (
-    Scope,
+    KeyScope,
     UndoOffer,
     UndoWish,
     offer_for,
@@ -57,9 +57,9 @@ FIELDS = (
     "skip",
 )
 SCOPES = {
-    Scope.BELOW: "All that begin with this",
-    Scope.FOLDER: "Those directly in this folder",
-    Scope.KEY: "Only this key",
+    KeyScope.BELOW: "All that begin with this",
+    KeyScope.FOLDER: "Those directly in this folder",
+    KeyScope.KEY: "Only this key",
 }
 EFFECTS = {
     "added": ("good", "bring back"),
@@ -72,7 +72,7 @@ def wish_of(visit: Visit) -> UndoWish:
     """A time or a revision goes before the backup, which the form always names."""
     if change := visit.text("change"):
         return UndoWish(b"", only_missing=False, change=change)
-    scopes = {each.value: each for each in Scope}
+    scopes = {each.value: each for each in KeyScope}
     if visit.text("only") not in scopes:
         raise SpecError(f"{visit.text('only')!r} is neither `key` nor `folder`.")
     at, revision = visit.text("at"), visit.number("revision")
@@ -198,7 +198,7 @@ def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
 
 
 def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
-    command = offer.command and command_box(offer.command.line(visit.cluster.selection))
+    command = command_box(offer.command.line(visit.cluster.selection)) if offer.command else None
     if not visit.changes and command is None:
         return tag("p", "This dashboard is read-only. Start it with --allow-changes.")
     if not visit.changes:

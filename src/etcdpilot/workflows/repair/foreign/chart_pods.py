@@ -4,6 +4,8 @@ Their picture is complete only with the volumes. Reading them takes pods, so onl
 that.
 """
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
@@ -48,7 +50,7 @@ ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not
 
 async def chart_of(
     cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None
-) -> "ChartMembers | None":
+) -> ChartMembers | None:
     """Return the `RepairPlatform` for a StatefulSet, or None if the members are not pods.
 
     For a `run` that is not dry, it reads their volumes if the findings call for that, a repair was

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
@@ -30,7 +29,6 @@ from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor
 
-T = TypeVar("T")
 ATTEMPTS = 300  # one each second
 JOINS = 3
 TRANSIENT = (NotYet, NotFound, Unavailable, UnknownOutcome)
@@ -125,7 +123,7 @@ class VolumeRejoin:
         urls, learner = self.member.place.peer_urls, not step.as_voter
         return await self.change_list(lambda client: client.cluster.add(urls, learner=learner))
 
-    async def change_list(self, change: Callable[[CoreClient], Awaitable[T]]) -> T:
+    async def change_list[T](self, change: Callable[[CoreClient], Awaitable[T]]) -> T:
         """Send a change of the member list, to one member after the other while they say "not yet".
 
         A member that has missed the return of a peer says `unhealthy cluster` for good.
@@ -185,7 +183,7 @@ class VolumeRejoin:
         return True
 
 
-async def with_retries(change: Callable[[], Awaitable[T]]) -> T:
+async def with_retries[T](change: Callable[[], Awaitable[T]]) -> T:
     """Run a request to etcd, and repeat it for up to five minutes while it fails transiently."""
     for _ in range(ATTEMPTS):
         with suppress(*TRANSIENT):

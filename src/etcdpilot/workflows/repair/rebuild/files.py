@@ -26,7 +26,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
-from etcdpilot.workflows.repair.rebuild.kept_files import KeptFiles
+from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack
 
 Members = Mapping[str, MemberData]
 States = Mapping[str, SwapState]
@@ -42,7 +42,9 @@ class NewCluster:
     peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
     former_ids: tuple[str, ...] = ()  # by which old members are recognised if they return
     left_out: tuple[tuple[str, str], ...] = ()  # their names and client URLs, for the same reason
-    kept: KeptFiles | None = None  # in place of all that: its only member gets these files back
+    kept: FilesToPutBack | None = (
+        None  # in place of all that: its only member gets these files back
+    )
 
 
 async def look(members: Members) -> dict[str, SwapState]:
@@ -170,7 +172,7 @@ async def stage(new: NewCluster, disks: Disks, states: States) -> str:
     return stamp
 
 
-async def stage_kept(kept: KeptFiles, disks: Disks, states: States) -> str:
+async def stage_kept(kept: FilesToPutBack, disks: Disks, states: States) -> str:
     """Copy the files of a kept copy beside the data of its member, and return their stamp."""
     (member,), stamp = disks.members.values(), new_stamp()
     await clear(disks.members, states)

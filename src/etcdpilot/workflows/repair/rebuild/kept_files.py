@@ -25,7 +25,7 @@ from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivor
 
 
 @dataclass(frozen=True)
-class KeptFiles:
+class FilesToPutBack:
     """Names the files that a member gets back, and who it is with them."""
 
     snap: Path
@@ -37,7 +37,7 @@ class KeptFiles:
 
 def files_to_put_back(
     copy: BackupInput, mates: tuple[str, ...], survivors: ForeignSurvivors, work: Path
-) -> KeptFiles | None:
+) -> FilesToPutBack | None:
     """Return the files of a kept copy from before the present cluster, in which it had `mates`.
 
     Return None if it is a snapshot, or if no other cluster has taken its place. Raise Refused if
@@ -65,7 +65,7 @@ def files_to_put_back(
         raise no_return(path, mates, f"The member has gone on in that cluster, with {later}.")
     with BoltFile.open(places.snap / "db") as database:
         cluster = WrittenCluster(cluster_id, read_revisions(database).current)
-    return KeptFiles(places.snap, places.wal, result.member_id, cluster, mates)
+    return FilesToPutBack(places.snap, places.wal, result.member_id, cluster, mates)
 
 
 def later_copy(path: str, cluster_id: str, loss: LossReport) -> str:

@@ -154,7 +154,7 @@ async def open_from_here(urls: Iterable[str], seconds: float) -> set[str]:
                 return
             async with asyncio.timeout(seconds):
                 writer = await dialer.connect_directly(place.host, place.port)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         writer.close()
         reached.add(url)

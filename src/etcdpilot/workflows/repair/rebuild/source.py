@@ -53,7 +53,7 @@ from etcdpilot.workflows.repair.rebuild.data_in_use import require_data_in_use
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
-from etcdpilot.workflows.repair.rebuild.kept_files import KeptFiles, files_to_put_back
+from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack, files_to_put_back
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.new_cluster import (
     AGAIN,
@@ -99,7 +99,7 @@ class Chooser:
     answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
     accepted: tuple[Loss, ...] = ()  # by those answers
     backup: BackupInput | None = None
-    kept: KeptFiles | None = None  # that the member gets back, in place of a rebuild
+    kept: FilesToPutBack | None = None  # that the member gets back, in place of a rebuild
     unread: set[str] = field(default_factory=set)  # members whose files may stay unread
     readings: dict[str, EarlierReading] = field(default_factory=dict)
 
@@ -415,7 +415,7 @@ class Chooser:
             self.accepted = self.decision.loss.writes
 
 
-def plan_text(members: tuple[str, ...], source: RestoreSource, kept: KeptFiles | None) -> str:
+def plan_text(members: tuple[str, ...], source: RestoreSource, kept: FilesToPutBack | None) -> str:
     """Say which data the members get, and what that means for clients."""
     if kept is not None:
         return (

@@ -58,7 +58,7 @@ REBUILDING = Move(Cure.REBUILD)
 
 
 def seen_as(*texts, **changes):
-    members = map(pictured, NAMES, (*texts, *["WORKS SOUND"] * 3))
+    members = map(pictured, NAMES, (*texts, *["WORKS SOUND"] * 3), strict=False)
     return Picture(tuple(members), len(texts) < 2, **changes)
 
 
