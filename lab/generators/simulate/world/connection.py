@@ -36,6 +36,7 @@ class MemoryConnection:
         own = (tls.ca, tls.cert, tls.key) if tls and endpoint.secure else ()
         self.party = Party(*(each or b"" for each in own))
         self.process, self.outcome = None, Outcome.REFUSED
+        self.may_get_password = endpoint.secure or not endpoint.listed_as
 
     @property
     def is_ready(self):
