@@ -22,6 +22,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.timers import jobs, systemd_timer
 from etcdpilot.workflows.upkeep import heartbeat, sender
+from lab.generators.simulate.world.time import outside_of_loop
 from lab.generators.simulate.replacements import all_modules, replace_everywhere
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.world.host import NotSimulated
@@ -100,15 +101,13 @@ class Workstation:
 
     def run_job(self, command, folders):
         """Run it like a process of its own, also from within another command."""
-        world, loop = self.site.world, asyncio._get_running_loop()
+        world = self.site.world
         caller, self.writable = world.controller, folders
-        asyncio._set_running_loop(None)
         try:
-            with chdir(self.site.root):
+            with outside_of_loop(), chdir(self.site.root):
                 return self.site.run(command[1:])
         finally:
             world.controller, self.writable = caller, None
-            asyncio._set_running_loop(loop)
 
     def try_job(self, job, _variables, *words):
         result = self.run_job((*job.command, *words), job.writable)

@@ -4,6 +4,7 @@ import asyncio
 import signal
 import socket
 from collections import deque
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from ipaddress import ip_address
 
@@ -13,6 +14,22 @@ LONGEST_COMMAND, UNTIL_STOPPED = 3600.0, 8.0  # seconds
 
 class Endless(BaseException):
     """A command does not end. Not an Exception, which etcdpilot would catch."""
+
+
+@contextmanager
+def outside_of_loop():
+    """Let another loop run in this thread, while the present one and its task stand still."""
+    loop = asyncio._get_running_loop()
+    task = loop and asyncio.current_task()
+    if task:
+        asyncio._leave_task(loop, task)
+    asyncio._set_running_loop(None)
+    try:
+        yield
+    finally:
+        asyncio._set_running_loop(loop)
+        if task:
+            asyncio._enter_task(loop, task)
 
 
 class VirtualLoop(asyncio.BaseEventLoop):

@@ -20,7 +20,7 @@ from lab.generators.simulate.world.kubernetes.objects import (
 )
 from lab.generators.simulate.world.raft_files import note_copy
 from lab.generators.simulate.world.salvage import DAMAGED
-from lab.generators.simulate.world.time import VirtualLoop
+from lab.generators.simulate.world.time import VirtualLoop, outside_of_loop
 
 
 class MemoryKube:
@@ -40,13 +40,8 @@ class MemoryKube:
         return self.world.kubernetes
 
     def blocking(self, work):
-        outer = asyncio._get_running_loop()
-        asyncio._set_running_loop(None)
-        try:
-            with closing(VirtualLoop(self.world)) as loop:
-                return loop.run_until_complete(work)
-        finally:
-            asyncio._set_running_loop(outer)
+        with outside_of_loop(), closing(VirtualLoop(self.world)) as loop:
+            return loop.run_until_complete(work)
 
     @contextmanager
     def changing(self, verb, kind, name, *, stops=False):
