@@ -23,6 +23,7 @@ from etcdpilot.model.next_step import (
     NO_SAFE_REJOIN,
     REBUILD,
     STOPS_CLUSTER,
+    WITHOUT_AUTH,
     Option,
     Question,
     Repair,
@@ -141,7 +142,10 @@ class Chooser:
             await self.disks.require_room_for(new)
 
         plan = plan_text(tuple(survivors.members), source, self.kept)
-        self.ask(plan, self.consent_needed(survivors, left_out), survivors.loss)
+        needs = self.consent_needed(survivors, left_out)
+        if data.turns_auth_off:
+            needs[WITHOUT_AUTH] = "This turns authentication off."
+        self.ask(plan, needs, survivors.loss)
         return Choice(survivors, new, left_out, stored, data.clients)
 
     @property
