@@ -229,9 +229,11 @@ REFUSALS: dict[str, Explanation] = {
     ),
     "REF-037": Explanation(
         "The new members do not fit the chart",
-        "Their TLS mode or their auth tokens differ from those of the old members.",
-        "Clients would fail during the move.",
-        "Write the setting from the message into the cluster file.",
+        "Their TLS mode or their auth tokens differ from those of the old members. Or only the old pods "
+        "have a NetworkPolicy.",
+        "Clients would fail during the move, or every pod could reach the data.",
+        "Write the setting from the message into the cluster file, or create a NetworkPolicy for the new "
+        "pods.",
     ),
     # Backups and recovery
     "REF-038": Explanation(
