@@ -48,7 +48,7 @@ def run_on_external(chosen: ExternalCluster, arguments: tuple[str, ...]) -> NoRe
     if user:
         settings["ETCDCTL_USER"] = f"{user}:{password}"
     if takes_one_endpoint(arguments):
-        settings["ETCDCTL_ENDPOINTS"] = chosen.endpoints[0]
+        settings["ETCDCTL_ENDPOINTS"] = settings["ETCDCTL_ENDPOINTS"].partition(",")[0]
     sys.stdout.flush()
     settings = leave_to_user(settings, arguments)
     os.execve(tool, [tool, *arguments], {**own_environment(), **settings})

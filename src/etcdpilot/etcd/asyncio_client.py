@@ -33,6 +33,8 @@ class Client(core.CoreClient, Kv):
     `timeout` is the limit for each call in seconds, including retries. A client belongs to the
     event loop that uses it first.
 
+    An endpoint without a scheme means https if there is `tls` or a `user`, and otherwise http.
+
     Errors say what happened to the call. `Unavailable`: it was not carried out. `UnknownOutcome`:
     it may have been carried out. `Rejected` and its subclasses: etcd refused it.
     """

@@ -37,6 +37,17 @@ async def tapped(port, to_port):
     await asyncio.gather(*tasks)
 
 
+def confd_at(folder, node):
+    for name, text in (
+        ("conf.d/a.toml", f'[template]\nsrc = "a"\ndest = "{folder.path}/a"\nkeys = ["/a"]\n'),
+        ("templates/a", "a"),
+    ):
+        (folder.path / name).parent.mkdir(exist_ok=True)
+        (folder.path / name).write_text(text)
+    login = ("-basic-auth", "-username", "root", "-password", PASSWORD)
+    return ("confd", "-onetime", "-confdir", str(folder.path), "-node", node, *login)
+
+
 async def test_no_password_goes_to_an_address_without_a_scheme_or_to_a_stranger(folder):
     async with RawCluster(ETCD, folder.path / "etcd", tls=False, extra=STEADY) as cluster:
         a, b, c = cluster.members.values()
@@ -52,6 +63,16 @@ async def test_no_password_goes_to_an_address_without_a_scheme_or_to_a_stranger(
                 words = (*command.split(), "--endpoints", f"127.0.0.1:{port}", *LOGIN)
                 ended = await run(folder, *words, code=None)
                 assert ended.code != 0 and "http://" in ended.out + ended.err, ended.out + ended.err
+            variables = {"ETCDCTL_ENDPOINTS": f"127.0.0.1:{port}", "ETCDCTL_USER": LOGIN[1]}
+            for command, advice in (
+                ("kv get a", "http://"),
+                ("ctl -- --dial-timeout 1s get a", ""),
+            ):
+                ended = await asyncio.to_thread(
+                    folder.run, *command.split(), code=None, env=variables
+                )
+                assert ended.code != 0 and advice in ended.err, ended.err
+            await run(folder, *confd_at(folder, f"127.0.0.1:{port}"), code=1)
             async with Client(
                 f"127.0.0.1:{port}", user="root", password=PASSWORD, timeout=1
             ) as client:
@@ -59,9 +80,11 @@ async def test_no_password_goes_to_an_address_without_a_scheme_or_to_a_stranger(
                     await client.kv.get("a")
         assert sent and PASSWORD.encode() not in sent
 
+        await run(folder, *confd_at(folder, a.client_url))
+
         b.kill()
         async with tapped(b.client_port, c.client_port) as sent:
             for command in ("status", "doctor"):
                 ended = await run(folder, command, "--endpoints", a.client_url, *LOGIN, code=None)
-                print(ended.out)
+                assert ended.code == 1 and "gets no password" in ended.out, ended.out + ended.err
         assert sent and PASSWORD.encode() not in sent

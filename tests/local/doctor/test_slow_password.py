@@ -23,7 +23,7 @@ def config(tmp_path):
     cluster = Cluster.at(tmp_path).begin_with(1, "--no-tls")
     for words in ("user add root:secret", "user grant-role root root", "auth enable"):
         cluster.run("ctl", "--", *words.split())
-    yield ClientConfig((f"127.0.0.1:{cluster.ports[0][0]}",), user="root", password="secret")
+    yield ClientConfig((f"http://127.0.0.1:{cluster.ports[0][0]}",), user="root", password="secret")
     cluster.destroy()
 
 

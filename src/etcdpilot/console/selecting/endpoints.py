@@ -68,7 +68,7 @@ class ExternalCluster:
 
     @property
     def urls(self) -> tuple[str, ...]:
-        """The endpoints with a scheme, which is optional in etcdctl."""
+        """The endpoints with a scheme. Without one, certificates or a password mean https."""
         if self.in_pods is not None:
             return self.in_pods.config.endpoints
         scheme = "https" if self.cacert or self.cert or self.user else "http"
@@ -473,8 +473,10 @@ async def preview_on(chosen: AnyCluster, change: Change) -> Plan:
 
 def external_environment(chosen: ExternalCluster) -> dict[str, str]:
     """The variables for etcdctl, without the password."""
+    # Without a scheme, etcdctl would send the password over http.
+    endpoints = chosen.urls if chosen.user else chosen.endpoints
     variables = {
-        "ETCDCTL_ENDPOINTS": ",".join(chosen.endpoints),
+        "ETCDCTL_ENDPOINTS": ",".join(endpoints),
         "ETCDCTL_CACERT": absolute(chosen.cacert),
         "ETCDCTL_CERT": absolute(chosen.cert),
         "ETCDCTL_KEY": absolute(chosen.key),

@@ -37,6 +37,8 @@ async def find_connection_problem(
         return hanging(endpoint, within)
     except _OtherProgram:
         return no_answer(endpoint, NoAnswer.OTHER_PROGRAM)
+    except _PlainHttp:
+        return _without_tls(endpoint)
     except ssl.SSLCertVerificationError as error:
         return not_sent(
             endpoint,
@@ -73,10 +75,20 @@ class _OtherProgram(Exception):
     """The answer is not HTTP/2."""
 
 
+class _PlainHttp(Exception):
+    """The port answers HTTP/2 without TLS."""
+
+
 async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None) -> None:
-    reader, writer = await dialer.connect(
-        endpoint.host, endpoint.port, ssl=context, server_hostname=name
-    )
+    try:
+        reader, writer = await dialer.connect(
+            endpoint.host, endpoint.port, ssl=context, server_hostname=name
+        )
+    except ConnectionResetError, ssl.SSLEOFError:
+        # Without TLS, etcd closes the connection at a handshake. So does a port that leads nowhere.
+        if context is not None and await _answers_without_tls(endpoint):
+            raise _PlainHttp from None
+        raise
     try:
         # Only an answer proves that the server accepted our certificate.
         writer.write(HTTP2_GREETING)
@@ -91,6 +103,18 @@ async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str
             await writer.wait_closed()
 
 
+async def _answers_without_tls(endpoint: Endpoint) -> bool:
+    try:
+        await _connect(endpoint, None, None)
+    except OSError, _OtherProgram:
+        return False
+    return True
+
+
+def _without_tls(endpoint: Endpoint) -> Failure:
+    return not_sent(endpoint, "it does not speak TLS", TlsProblem.NO_TLS)
+
+
 def _failed_handshake(endpoint: Endpoint, error: ssl.SSLError) -> Failure:
     name = error.reason or ""
     if name == "TLSV1_ALERT_INTERNAL_ERROR":  # what Go answers if it finds no certificate
@@ -102,7 +126,7 @@ def _failed_handshake(endpoint: Endpoint, error: ssl.SSLError) -> Failure:
             TlsProblem.CLIENT_REFUSED,
         )
     if name in NO_TLS:
-        return not_sent(endpoint, "it does not speak TLS", TlsProblem.NO_TLS)
+        return _without_tls(endpoint)
     return not_sent(
         endpoint, f"the TLS handshake failed{f' ({name})' if name else ''}", TlsProblem.OTHER
     )

@@ -80,12 +80,13 @@ async def _until_signal(confd: Confd) -> None:
 # From confd's settings to a client of etcd: nodes, SRV records, certificates, passwords.
 
 
-DEFAULT_NODE = "http://127.0.0.1:2379"
+DEFAULT_NODE = "127.0.0.1:2379"
 
 
 def nodes_of(settings: ConfdSettings, world: TemplateEnvironment) -> tuple[str, ...]:
     """Those of an SRV record when one is asked for, else those given, else the one of this
-    machine."""
+    machine. A password goes over http only if the user has written that scheme."""
+    scheme = settings.scheme or ("https" if has_login(settings) else "http")
     record = settings.srv_record or (
         f"_{settings.backend}._tcp.{settings.srv_domain}." if settings.srv_domain else ""
     )
@@ -93,8 +94,13 @@ def nodes_of(settings: ConfdSettings, world: TemplateEnvironment) -> tuple[str, 
         found = world.services("", "", record)
         if not found:
             raise SpecError("Cannot get nodes from SRV records", why=f"{record} has none.")
-        return tuple(f"{settings.scheme}://{one.target.rstrip('.')}:{one.port}" for one in found)
-    return settings.nodes or (DEFAULT_NODE,)
+        return tuple(f"{scheme}://{one.target.rstrip('.')}:{one.port}" for one in found)
+    nodes = settings.nodes or (DEFAULT_NODE,)
+    return tuple(node if "://" in node else f"{scheme}://{node}" for node in nodes)
+
+
+def has_login(settings: ConfdSettings) -> bool:
+    return settings.basic_auth and bool(settings.username)
 
 
 def client_of(settings: ConfdSettings, nodes: Sequence[str]) -> CoreClient:
@@ -105,7 +111,7 @@ def client_of(settings: ConfdSettings, nodes: Sequence[str]) -> CoreClient:
     given = tuple(f"https://{node.rpartition('://')[2]}" if tls else node for node in nodes)
     if tls is None and any(node.startswith("https://") for node in given):
         tls = Tls()
-    if not (settings.basic_auth and settings.username):
+    if not has_login(settings):
         return CoreClient(given, tls)
     return CoreClient(given, tls, user=settings.username, password=settings.password)
 

@@ -68,7 +68,7 @@ _MEANINGS = {
     "onetime": "run once and exit",
     "password": "password of -username",
     "prefix": "prefix of all keys, in place of the prefix that a resource names",
-    "scheme": "http (default) or https, for nodes without a scheme",
+    "scheme": "http or https, for nodes without a scheme (default http; https with a password)",
     "srv-domain": "find the members by the SRV records of this domain",
     "srv-record": "find the members by this SRV record",
     "sync-only": "write files, but run neither check_cmd nor reload_cmd",

@@ -49,7 +49,7 @@ class ConfdSettings:
     sync_only: bool = False
     keep_stage_file: bool = False
     log_level: str = "info"
-    scheme: str = "http"
+    scheme: str = ""  # http, or https if there is a password
     srv_domain: str = ""
     srv_record: str = ""
     client_cert: str = ""
