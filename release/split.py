@@ -36,6 +36,7 @@ FILES = (
     "etcdpilot/libs/values.py",
     "etcdpilot/libs/varint.py",
     "etcdpilot/model/__init__.py",
+    "etcdpilot/model/addresses.py",
     "etcdpilot/model/advice.py",
     "etcdpilot/model/etcd/__init__.py",
     "etcdpilot/model/etcd/answers.py",

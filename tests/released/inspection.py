@@ -72,6 +72,8 @@ def keys(node, path, schema):
 
 def parameters(function, skipped=0):
     """`#2` is a second positional argument, and `name=` a keyword."""
+    if isinstance(function, enum.EnumType):  # its own signature differs between Pythons
+        function, skipped = enum.EnumType.__call__, 1
     words = ["async"] if inspect.iscoroutinefunction(function) else []
     try:
         found = list(inspect.signature(function).parameters.values())[skipped:]

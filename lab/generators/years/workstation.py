@@ -4,7 +4,6 @@ The real `upkeep install` writes its units into a directory of the site. What ru
 `ExecStart` of an enabled timer, and it can write only to its `ReadWritePaths`.
 """
 
-import asyncio
 import errno
 import os
 import re
@@ -22,10 +21,10 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.timers import jobs, systemd_timer
 from etcdpilot.workflows.upkeep import heartbeat, sender
-from lab.generators.simulate.world.time import outside_of_loop
 from lab.generators.simulate.replacements import all_modules, replace_everywhere
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.world.host import NotSimulated
+from lab.generators.simulate.world.time import outside_of_loop
 from lab.generators.years.messages import Message
 
 UNITS, BOOTED = "/etc/systemd/system", "/run/systemd/system"

@@ -372,8 +372,7 @@ class OnMembersSection(Section):
     )
     keep: Count | None = optional(
         "How many snapshots stay on each host. Default: `backup.keep.last`. Without that, one for each period of the "
-        "schedule, as many as `backup.keep` says or 7, and all of the last hour.",
-        7,
+        "schedule, as many as `backup.keep` says or 7, and all of the last hour."
     )
 
 

@@ -34,6 +34,7 @@ from etcdpilot.hosts.data_directory import v2_store
 from etcdpilot.hosts.data_directory.data_download import KEPT, last_wal
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.setup.stand_in import StandIn
+from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.kube.interface import CLAIM, POD, KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
@@ -146,16 +147,16 @@ class PodData(InNamespace, Driver):
         return sorted(filter(None, nodes))
 
     async def discard_restored_data(self) -> None:
-        """No member has used such a claim. The operator may delete none, so it sets them aside."""
+        """No member has used such a claim. Whoever may not delete it sets it aside."""
         await self._require_lock()
         for claim in await self.claims.all():
             if claim.state is not pods.ClaimState.PREPARED:
                 continue
-            if self.wanted.is_from_resource:
-                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
-            else:
-                uid = claim.document["metadata"]["uid"]
+            uid = claim.document["metadata"]["uid"]
+            try:
                 await self.api.delete(CLAIM, self.namespace, claim.name, uid=uid)
+            except KubeForbidden:
+                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
 
     async def activate_data(self, mark: str) -> None:
         await self._require_lock()

@@ -154,6 +154,7 @@ class SyncLeases(SyncPart):
 
     grant = _sync(Leases.grant)
     revoke = _sync(Leases.revoke)
+    renew_once = _sync(Leases.renew_once)
     time_to_live = _sync(Leases.time_to_live)
     list = _sync(Leases.list)
 

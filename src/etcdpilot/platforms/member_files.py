@@ -81,12 +81,13 @@ def peer_endpoints(
 ) -> tuple[str, ...]:
     """Return a client URL of each other member that has run in this cluster, for the guard.
 
-    A pod gets none, because it has no shell that could ask them.
+    The host of a former member may get another cluster. A pod gets none, because it has no shell
+    that could ask them.
     """
     if not wanted.abilities.has_shell:
         return ()
     others = dict(recorded.member_ids).keys() - {member.name}
-    peers = (each for each in (*wanted.members, *wanted.former) if each.name in others)
+    peers = (each for each in wanted.members if each.name in others)
     urls = {peer.advertise_client_urls[0] for peer in peers}
     return tuple(sorted(urls.difference(member.advertise_client_urls)))
 

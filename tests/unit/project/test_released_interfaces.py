@@ -111,7 +111,14 @@ def test_the_generation_of_a_release_is_read_whole(tmp_path, release):
     generation = StateFolder(state).read(GENERATION)
     (state / GENERATION.name).unlink()
     writing(StateFolder(state)).write(GENERATION, generation)
-    assert before.items() <= json.loads((state / GENERATION.name).read_text()).items()
+    assert is_part_of(before, json.loads((state / GENERATION.name).read_text()))
+
+
+def is_part_of(old, new):
+    """Tell whether a document has only gained fields."""
+    if not isinstance(old, dict):
+        return old == new
+    return all(key in new and is_part_of(value, new[key]) for key, value in old.items())
 
 
 @pytest.mark.parametrize("release", releases_with("kubernetes"))

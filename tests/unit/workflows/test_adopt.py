@@ -46,6 +46,7 @@ from etcdpilot.model.steps.steps import (
     EnableServices,
     InstallBinaries,
     RestartMember,
+    SaveSnapshot,
     StartMembers,
     StopMembers,
     WriteFiles,
@@ -280,6 +281,7 @@ def test_a_rescue_gives_adopted_members_the_files_of_etcdpilot(new_authority: bo
         InstallBinaries,
         WriteFiles,
         StartMembers,
+        *([SaveSnapshot] if new_authority else []),
     ]
     written = next(step for step in steps if isinstance(step, WriteFiles))
     assert all(inputs.files[name] == files for name, files in written.files)

@@ -8,11 +8,11 @@ import grpc.aio
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import TlsProblem
 from etcdpilot.etcd.transport.connection_problems import no_answer, not_sent
-from etcdpilot.etcd.transport.methods import LEASE_KEEP_ALIVE, WATCH, CallKind
+from etcdpilot.etcd.transport.methods import LEASE_KEEP_ALIVE, WATCH, WATCH_LOCAL, CallKind
 from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
 from etcdpilot.model.unreachable import NoAnswer
 from lab.generators.simulate.world.api import EtcdApi
-from lab.generators.simulate.world.calls import refusal
+from lab.generators.simulate.world.calls import Call, refusal
 from lab.generators.simulate.world.host import NotSimulated
 from lab.generators.simulate.world.tls import Party
 from lab.generators.simulate.world.watching import WatchStream
@@ -85,6 +85,8 @@ class MemoryConnection:
 
         if method is LEASE_KEEP_ALIVE:
             return lambda metadata: KeepAliveStream(self, metadata)
+        if method is WATCH_LOCAL:
+            return lambda metadata: RefusedWatch(self)
         if method is WATCH:
             return lambda metadata: WatchStream(self, metadata)
         if method.kind is not CallKind.UNARY:
@@ -113,6 +115,20 @@ class KeepAliveStream:
 
     def done(self):
         return True
+
+
+class RefusedWatch(KeepAliveStream):
+    """A watch without a login. The member refuses it, but says who it is."""
+
+    def __init__(self, connection):
+        self.connection = connection
+
+    async def read(self):
+        connection = self.connection
+        if not connection.is_ready:
+            raise refusal("UNAVAILABLE", "Socket closed", prefix="")
+        call = Call(connection.world, connection.process, connection.user, {})
+        return pb.WatchResponse(header=call.header, created=True, canceled=True)
 
 
 class SnapshotCall:

@@ -109,7 +109,7 @@ class WalEntries:
         """Yield those that it has with `after` < index ≤ `upto`, each up to `cut_at` bytes."""
         places = range(bisect_right(self._indexes, after), bisect_right(self._indexes, upto))
         for file, group in groupby(places, lambda each: self._places[each] >> OFFSET_BITS):
-            with self.files[file].open("rb") as opened:
+            with self.files[file].open("rb", buffering=8192) as opened:
                 for place in group:
                     opened.seek(self._places[place] % (1 << OFFSET_BITS))
                     fields = numbers_and_texts(opened.read(min(self._sizes[place], cut_at)))

@@ -193,7 +193,7 @@ def test_an_interrupted_plan_goes_on_only_while_its_approval_stands(
 def test_an_approval_covers_the_rest_of_its_restore_and_no_second_one(
     monkeypatch, begun, serving, is_rest
 ):
-    monkeypatch.setattr(proposals, "unfinished", lambda _: begun)
+    monkeypatch.setattr(proposals, "under_way", lambda _: begun)
     state = Mock(identity=lambda: Mock(cluster_id=serving))
     assert proposals.is_under_way(replace(WISH, cluster="old"), state, RESTORE) is is_rest
 

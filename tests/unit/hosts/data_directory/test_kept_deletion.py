@@ -115,6 +115,7 @@ def test_only_the_command_of_a_person_reaches_the_deletion():
         "cli/backup/prune.py",
         "console/recovery/pruned_copies.py",
         "drivers/kept_claims.py",
+        "drivers/pod_data.py",  # only a claim that a restore has filled, and no member has used
         "workflows/backup/prune_copies.py",
         "workflows/repair/prune_locks.py",
     }

@@ -496,23 +496,9 @@ def test_members_that_a_chart_needs_are_not_destroyed(listed, states, removals):
     assert re.findall(r"member remove 0*(\w+) --pods ns/db\b", advice) == removals
 
 
-@pytest.mark.parametrize(
-    ("text", "digest", "is_written"),
-    [
-        (GUARD, GUARD_SHA256, False),
-        (GUARD, "0", True),
-        (GUARD, "z", True),
-        ("!", GUARD_SHA256, True),
-        ("z", GUARD_SHA256, True),
-    ],
-    ids=range(5),
-)
-def test_only_the_guard_of_the_first_release_may_stay(text, digest, is_written):
-    observed = as_read(running(files=(FileObservation("/guard", 0, "", 0, digest),)))
-    assert (
-        files.differs(FileSpec("/guard", 0, "", Text(text)), observed, RECORDED, set())
-        == is_written
-    )
+def test_the_guard_of_the_first_release_is_replaced():
+    observed = as_read(running(files=(FileObservation("/guard", 0, "", 0, GUARD_SHA256),)))
+    assert files.differs(FileSpec("/guard", 0, "", Text(GUARD)), observed, RECORDED, set())
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,5 @@
 """Stands for `KubeApi`."""
 
-import asyncio
 from contextlib import closing, contextmanager
 
 from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
