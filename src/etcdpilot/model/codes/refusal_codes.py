@@ -314,7 +314,7 @@ REFUSALS: dict[str, Explanation] = {
     "REF-059": Explanation(
         "The members' keys could not be compared",
         "A member is going to get a vote, or to give up its data, and the keys of a voter could not be read.",
-        "A new member copies the leader. If the leader's data is wrong, that copy could make it the majority.",
+        "A new member copies the leader. If the leader's data is wrong, that copy could give the wrong data a quorum.",
         "Run the command again when `etcdpilot doctor --compare-data` can read that voter, or remove the voter first.",
     ),
     "REF-060": Explanation(
