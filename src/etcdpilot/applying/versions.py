@@ -38,13 +38,10 @@ async def install_on(name: str, version: str, context: StepContext) -> None:
     """A previous release is still on the host, even if the source no longer has it."""
     member = context.wanted.machine(name)
     host = await context.hosts.host(name)
-    is_previous = Version.parse(version) != context.wanted.version
-    for library in member.paths.libraries if is_previous else ():
-        kept = f"{library}/etcd-{version}"
-        if await holds(kept, version, name, context.wanted, context.hosts):
-            await record_next_release(name, Version.parse(version), "", context)
-            await host.point_to(kept, member.paths.bin)
-            return
+    if kept := await kept_programs(name, version, context.wanted, context.hosts):
+        await record_next_release(name, Version.parse(version), "", context)
+        await host.point_to(kept, member.paths.bin)
+        return
     if own := await own_programs(name, version, context.wanted, context.hosts):
         await record_next_release(name, Version.parse(version), "", context)
         binaries = Binaries(version, own, member.paths.library, member.paths.bin)
@@ -54,6 +51,17 @@ async def install_on(name: str, version: str, context: StepContext) -> None:
     # If a member ends, systemd starts it with the installed release.
     await record_next_release(name, Version.parse(version), "", context)
     await host.install(Binaries(version, str(directory), member.paths.library, member.paths.bin))
+
+
+async def kept_programs(name: str, version: str, wanted: ClusterSpec, hosts: ClusterHosts) -> str:
+    """Return the directory in which a member's host still has this previous release, or ""."""
+    if Version.parse(version) == wanted.version:
+        return ""
+    for library in wanted.machine(name).paths.libraries:
+        kept = f"{library}/etcd-{version}"
+        if await holds(kept, version, name, wanted, hosts):
+            return kept
+    return ""
 
 
 async def own_programs(name: str, version: str, wanted: ClusterSpec, hosts: ClusterHosts) -> str:
@@ -106,6 +114,20 @@ async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts)
         hash_in_advance(str(directory))
         for name in names if may_be_packaged(directory) else ():
             await programs_for(name, version, wanted, hosts)
+
+
+async def fetch_previous_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts) -> None:
+    """Get each previous release that the plan installs, and that a host no longer has.
+
+    Raise SpecError if the source does not have it, as after an edit that names the next release.
+    """
+    for step in (planned.step for planned in agreed.steps):
+        if not isinstance(step, InstallBinaries) or step.version == str(wanted.version):
+            continue
+        for name in step.members:
+            about = (name, step.version, wanted, hosts)
+            if not (await kept_programs(*about) or await own_programs(*about)):
+                await programs_for(*about)
 
 
 def may_be_packaged(directory: Path) -> bool:

@@ -108,13 +108,17 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
 
 
 async def check_before_edit(context: ClusterContext, agreed: Plan, before: ClusterSpec) -> None:
-    """Run an upgrade's checks for unsafe leases and v2 data, before the cluster file is written.
+    """Run an upgrade's checks, before the cluster file is written.
 
-    If one fails, the fix is another change, which needs the file as it was `before`.
+    They look for the releases that members must start with first, unsafe leases and v2 data. If
+    one fails, the fix is another change, which needs the file as it was `before`.
     """
     from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
+    from etcdpilot.applying.versions import fetch_previous_programs
 
+    if before.source != context.wanted.source:
+        await fetch_previous_programs(agreed, context.wanted, context.hosts)
     if before.version is None or before.version.line >= REMOVED:
         return  # the step says how to set the file back
     for planned in agreed.steps:
