@@ -132,3 +132,12 @@ def test_auth_that_the_cluster_file_lacks_is_turned_off_only_on_request(begin, i
 
     must(user, "restore latest --without-auth")
     assert serves_without_auth(user)
+
+
+def test_root_gets_a_new_password_if_this_machine_has_no_other_way_in(begin):
+    user = begin(origin="adopted", tls="off", auth=True)
+    must(user, "backup save")
+    must(user, "destroy")
+    assert "With another password: " in must(user, "restore latest")
+    assert user.world.leader.store.has_auth
+    must(user, "kv put /after 1")

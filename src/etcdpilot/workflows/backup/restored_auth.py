@@ -40,7 +40,7 @@ def auth_after_restore(context: ClusterContext, source: RestoreSource) -> Restor
     A password that this machine does not have never stops a restore. That user keeps the one of
     the snapshot, or gets one that nobody knows.
     """
-    auth, state = applied_auth(context), context.state
+    auth, state = applied_auth(context, source), context.state
     if auth is None:
         return None
     users = (operator_user(context.wanted.encrypted), *auth.users)
@@ -50,6 +50,7 @@ def auth_after_restore(context: ClusterContext, source: RestoreSource) -> Restor
         password = applied_password(state, user)
         # Without authentication, anybody may have set root's password, and we could not log in.
         is_doubtful = user.name == ROOT and auth.enabled and not source.auth_enabled
+        is_doubtful |= user.name == ROOT and auth.enabled and has_no_login(context)
         if password is None and (user.name not in stored or is_doubtful):
             password = made_up_password(state, user)
         if password is None:
@@ -104,16 +105,24 @@ def unless_opened(
     return replace(plan, refusals=(*plan.refusals, refusal))
 
 
-def applied_auth(context: ClusterContext) -> AuthSpec | None:
+def has_no_login(context: ClusterContext) -> bool:
+    """Tell whether this machine has no certificate, and no password of root that has worked."""
+    return not (context.wanted.encrypted or context.state.read(ROOT_PASSWORDS))
+
+
+def applied_auth(context: ClusterContext, source: RestoreSource) -> AuthSpec | None:
     """Return the `auth` of the applied cluster file.
 
     A resource, or the state of an early release, has no record of that file. Its `auth` counts
-    once a login has been set from it, or if there is no cluster yet.
+    once a login has been set from it, or if there is no cluster yet. It also counts if the snapshot
+    has authentication anyway, and its own users would lock us out.
     """
     wanted, state = context.wanted, context.state
     if wanted.auth is None:
         return None
     is_applied = recorded_file(wanted, state) or state.read(LOGINS).digests
+    if source.auth_enabled and wanted.auth.enabled and has_no_login(context):
+        return wanted.auth
     return wanted.auth if is_applied or not context.identity.formed else None
 
 
