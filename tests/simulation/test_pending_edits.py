@@ -5,6 +5,7 @@ import pytest
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.generations import KEPT_FILE
 from lab.generators.simulate.actions import fault
+from lab.generators.simulate.disasters import downgrade
 from lab.generators.simulate.fatal_changes import WITHIN_THE_WATCH, set_lifetime
 from lab.generators.simulate.second_machine import clone_of, put_in_place
 from lab.generators.simulate.variants import HOSTS, NEW, OLD, OLD_PATCHED
@@ -13,6 +14,7 @@ from lab.support.extent import long_case
 from tests.simulation.story_steps import must, wait
 
 UPKEEP = "upkeep run --only certificates"
+QUOTA = "quota-backend-bytes"
 
 
 def leaves(user):
@@ -214,6 +216,47 @@ def test_a_restore_shows_and_takes_a_higher_quota_only_if_the_backup_needs_it(
     assert running(user) == {"etcd-0": None}
 
 
+def with_small_quota(user, **pending):
+    """Apply a quota that no snapshot fits into, and leave these options pending."""
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {QUOTA: 2000}
+    must(user, "apply")
+    with user.site.editing() as document:
+        document["etcd"]["options"] |= {"max-txn-ops": 200} | pending
+
+
+@pytest.mark.parametrize(
+    ("wiped", "command"),
+    [
+        ((), "restore latest"),
+        ((1, 2), "recover quorum"),
+        ((0, 1, 2), "repair --yes --accept-data-loss"),
+    ],
+)
+@pytest.mark.parametrize("pending", [{}, {QUOTA: 1 << 30}], ids=["no edit", "edited"])
+def test_data_that_does_not_fit_gets_a_higher_quota_after_the_question(
+    begin, wiped, command, pending
+):
+    user = begin()
+    with_small_quota(user, **pending)
+    for number in wiped:
+        fault(user, "wipe", number)
+    assert f"+ etcd.options.{QUOTA}" in must(user, command).partition("✓")[0]
+    assert set(running(user, QUOTA).values()) == {str(pending.get(QUOTA, 1 << 20))}
+    assert set(running(user).values()) == {None}
+    must(user, "apply")
+    assert set(running(user, QUOTA).values()) == {str(pending.get(QUOTA, 1 << 20))}
+    assert set(running(user).values()) == {"200"}
+
+
+def test_a_dry_run_shows_the_higher_quota_and_leaves_the_cluster_file(begin):
+    user = begin(members=1)
+    with_small_quota(user)
+    text = user.site.file.read_text()
+    assert f"+ etcd.options.{QUOTA}: 1MiB" in must(user, "restore latest --dry-run")
+    assert user.site.file.read_text() == text
+
+
 def test_a_restore_takes_a_newer_release_only_if_the_backup_needs_it(begin, tmp_path):
     newer = begin(members=1, tls="off", release=NEW)
     must(newer, f"backup save {tmp_path}/newer.db")
@@ -284,3 +327,14 @@ def test_an_edit_is_applied_at_once_if_the_members_do_not_start_without_it(begin
         document["etcd"]["options"] = {"max-txn-ops": 200}
     assert "its file /no is missing" in must(user, "apply")
     assert running(user) == dict.fromkeys(user.site.first_members, "200")
+
+
+def test_an_upgrade_edits_no_file_while_the_members_lack_the_release_that_they_ran(begin):
+    user = begin()
+    downgrade(user)
+    text = user.site.file.read_text()
+    assert f"upgrade {OLD} --etcd-dir" in must(user, upgrade(user), 2)
+    assert user.site.file.read_text() == text
+    must(user, upgrade(user, OLD))
+    must(user, upgrade(user))
+    assert {each.version for each in user.world.processes} == {OLD_PATCHED}

@@ -15,6 +15,7 @@ from etcdpilot.libs.snapshot.hashes import hash_of_keys
 from etcdpilot.libs.snapshot.live_records import LiveRecords
 from etcdpilot.libs.snapshot.mvcc import newest_record
 from etcdpilot.libs.snapshot.records import REVISION
+from etcdpilot.libs.snapshot.sizes import sizes_by_prefix
 from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
@@ -33,6 +34,9 @@ from etcdpilot.observing.members.users import grant_of
 from etcdpilot.state.places import FETCHED
 
 QUICK_TO_HASH = 8 << 20
+RECORD_OVERHEAD = 33  # bytes: the revision that names a record, and its entry in the page
+PAGE_FILL = 0.8
+OTHER_TABLES = 32 << 10  # bytes
 # The SHA-256 of each large snapshot that this process has verified, by `identity_of_file`.
 VERIFIED: dict[tuple[int | bytes, ...], str] = {}
 
@@ -88,6 +92,8 @@ def verify_source_blocking(
             highest = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
             bump = highest + BUMP - newest_record(database) if floor.raises else 0
             keys_hash = hash_after_restore(database, live, bump, by_etcd=floor.by_etcd)
+            is_full = any(alarm.kind is AlarmKind.NOSPACE for alarm in tables.alarms)
+            compacted_size = size_without_history(database) if is_full else 0
     except Corrupt as error:
         raise damage_refusal(name, str(error)) from None
     if of_another and not terms.of_another:
@@ -112,7 +118,15 @@ def verify_source_blocking(
         unchecked=terms.unchecked,
         auth_was_enabled=tables.auth_enabled,
         v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
+        compacted_size=compacted_size,
     )
+
+
+def size_without_history(database: BoltFile) -> int:
+    """Estimate the size of a database after a compaction and a defragmentation."""
+    sizes = sizes_by_prefix(database, depth=0)
+    records = sum(each.live_bytes + each.keys * RECORD_OVERHEAD for each in sizes)
+    return int(records / PAGE_FILL) + OTHER_TABLES
 
 
 def verify_with_progress(path: Path, name: str, terms: Terms, live: LiveRecords) -> Verdict:

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.model.plans.events import Done
-from lab.generators.simulate.operated.sequences import happen
+from lab.generators.simulate.operated.sequences import follow_next_steps, happen
 from lab.support.extent import QUICK, only_long
 
 pytestmark = pytest.mark.skipif(QUICK, reason="the quick set has a sample of the sequences")
@@ -71,3 +71,15 @@ def test_a_restore_brings_back_the_members_that_ran_and_not_those_of_a_waiting_s
         owner.round()
     assert owner.status["clusterID"] != first
     assert any("restored keys of etcd-0, etcd-1 and etcd-2" in line for line in owner.transcript)
+
+
+def test_a_restore_that_needs_a_higher_quota_names_the_patch_and_then_takes_it(owner):
+    owner.edit({"etcd": {"options": {"quota-backend-bytes": "2000"}}})
+    owner.round()
+    for member in range(3):
+        happen(owner, "wipe", member)
+    happen(owner, "request")
+    owner.round()
+    assert "kubectl patch" in owner.status["nextStep"]
+    follow_next_steps(owner)
+    assert {each.options["quota-backend-bytes"] for each in owner.world.processes} == {"1048576"}

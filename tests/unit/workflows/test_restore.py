@@ -332,9 +332,11 @@ def test_a_snapshot_that_cannot_be_restored_or_verified_is_refused(
     assert len(refused) == 1 and said in refused[0].what
 
 
-def test_a_snapshot_larger_than_the_quota_gets_a_warning() -> None:
+def test_a_snapshot_that_fills_the_quota_is_refused_and_one_near_it_gets_a_warning() -> None:
     cluster = begun()
     cluster.restore = restore_of(cluster, source=replace(SOURCE, size=2 << 30))
+    assert [each.code for each in plan(cluster).refusals] == ["DATA-005"]
+    cluster.restore = restore_of(cluster, source=replace(SOURCE, size=1800 << 20))
     assert any("quota-backend-bytes" in str(each) for each in plan(cluster).warnings)
 
 

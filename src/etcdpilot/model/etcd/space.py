@@ -20,6 +20,11 @@ def is_nearly_full(size: int, quota: int | None) -> bool:
     return quota is not None and 0 < quota * NEARLY_FULL <= size
 
 
+def is_full(size: int, quota: int) -> bool:
+    """Tell whether etcd would refuse writes at once, or after a few. Never without a quota."""
+    return 0 < quota * FULL <= size
+
+
 def least_free_bytes(quota: int | None) -> float:
     return min(FREE_BYTES, FREE_OF_QUOTA * quota) if quota and quota > 0 else FREE_BYTES
 

@@ -109,6 +109,12 @@ class RestoreSource:
     v2_keys: int = 0  # that its backup has beside it
     moment: PastMoment | None = None  # it was rebuilt for this one, so `name` is that of no backup
     unchecked: str = ""  # a sentence about the data that no checksum and no other copy confirms
+    compacted_size: int = 0  # estimated, if it has the alarm NOSPACE: a restore then compacts it
+
+    @property
+    def needed_quota(self) -> int:
+        """Return the bytes that count against the quota when the restore is complete."""
+        return min(self.size, self.compacted_size or self.size)
 
     def revision_after(self, bump: int) -> int:
         """Return the first revision of a cluster that is restored with this revision bump."""

@@ -11,11 +11,15 @@ from typing import Literal
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.code_names import DATABASE_FULL
 from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.kept_copies import label_of
-from etcdpilot.model.state.restore_record import MiB, Programs, RestoreSource
+from etcdpilot.model.reports.room import roomy_quota
+from etcdpilot.model.state.restore_record import Programs, RestoreSource
+from etcdpilot.model.units import size
 
 DataCheck = Literal["release", "peer URLs", "clients", "quota", "authentication"]
 
@@ -40,6 +44,8 @@ class NewData:
     other_release: str  # says how to give the members a newer release
     clients: Programs  # that the user must stop and start
     replaces_auth: bool = False  # the present data has authentication enabled
+    # How the members get a quota for the data. Empty if that must not hold up a rebuild.
+    larger_quota: Advice = ""
 
     @property
     def turns_auth_off(self) -> bool:
@@ -88,21 +94,36 @@ def unprepared_clients(new: NewData) -> Iterator[Advice]:
         )
 
 
-def is_too_small(quota: int, size: int) -> bool:
+def is_too_small(quota: int, needed: int) -> bool:
     """Tell whether a snapshot of this size nearly fills a quota. Both are in bytes."""
-    return 0 < quota < size * 1.25
+    return 0 < quota < needed * 1.25
 
 
-def small_quota(new: NewData) -> Iterator[Advice]:
-    """Warn if the snapshot nearly fills the quota of a member."""
-    size = new.source.size
-    for member in new.members:
-        if is_too_small(member.quota, size):
-            yield (
-                f"{new.source.name} has {size // MiB} MiB, and the quota of {member.name} is "
-                f"{member.quota // MiB} MiB: raise quota-backend-bytes if the members raise NOSPACE"
-            )
-            return
+def small_quota(new: NewData) -> Iterator[Refusal | Advice]:
+    """Refuse a snapshot that fills the quota of a member, and warn of one that nearly does."""
+    needed = new.source.needed_quota
+    tight = [member for member in new.members if is_too_small(member.quota, needed)]
+    if not tight:
+        return
+    member = min(tight, key=lambda each: each.quota)
+    sizes = (
+        f"{label_of(new.source.name)} needs {size(needed)}, "
+        f"and the quota of {member.name} is {size(member.quota)}"
+    )
+    if new.larger_quota and is_full(needed, member.quota):
+        yield Refusal(
+            f"{sizes}.",
+            "The restored cluster would refuse writes.",
+            Remedy(new.larger_quota, "Then run the same command again."),
+            DATABASE_FULL,
+        )
+    else:
+        yield f"{sizes}: raise quota-backend-bytes if the members raise NOSPACE"
+
+
+def option_for(source: RestoreSource) -> str:
+    """Return the option of etcd that gives the data of a snapshot room to grow."""
+    return f"`{QUOTA_OPTION}={roomy_quota(source.needed_quota) * MIB}`"
 
 
 def open_to_all(new: NewData) -> Iterator[Advice]:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from etcdpilot.model.advice import Advice
-from etcdpilot.model.etcd.space import DEFAULT_QUOTA
+from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.reports.room import quota_edits, roomy_quota
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import Program
+from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.restore_record import Programs, Restore
 from etcdpilot.planning.checks import nodes
-from etcdpilot.planning.checks.new_data import NewData, NewMember, check_new_data
+from etcdpilot.planning.checks.new_data import NewData, NewMember, check_new_data, option_for
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +51,22 @@ class RestoreInput(PlanningInput):
         if self.restore.auth is not None:
             without["authentication"] = "The restored cluster gets that of the cluster file."
         new = NewData(source, members, release, other_release, clients, source.auth_was_enabled)
+        if not self.begun:  # afterwards some members may have their options already
+            new = replace(new, larger_quota=self.larger_quota)
         return check_new_data(new, without)
+
+    @property
+    def larger_quota(self) -> Remedy:
+        """Say how the members get a quota that the snapshot fits into."""
+        wanted, source = self.wanted, self.restore.source
+        if wanted.abilities.follows_manager:
+            return Remedy(f"Each member needs {option_for(source)}.", wanted.manager.options_place)
+        quota = f"{roomy_quota(source.needed_quota)}MiB"
+        if wanted.pods is not None and wanted.is_from_resource:
+            name = ResourceName(wanted.pods.namespace, wanted.name, wanted.pods.context)
+            patch = name.patch({"etcd": {"options": {QUOTA_OPTION: quota}}})
+            return Remedy("Raise the quota where the spec comes from, or here:", patch)
+        return Remedy(*quota_edits(source.needed_quota, wanted))
 
     def has_restored_data(self, name: str) -> bool:
         """Tell whether this member's host is reachable, and has the restored data in place."""

@@ -32,6 +32,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
 from etcdpilot.state.restores import begun, has_switched, in_preparation, last_restore, unfinished
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
+from etcdpilot.workflows.backup.restore_quota import require_quota
 from etcdpilot.workflows.backup.restored_auth import auth_after_restore
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
@@ -309,6 +310,7 @@ async def plan(
     unread = () if has_switched(context.state, restore) else tuple(inputs.observed.unreachable)
     context.clearance = Clearance(DataEffect.ABANDONS, unread=unread)
     planned = restore_plan(inputs, restore)
+    require_quota(planned, restore.source)
     if any(isinstance(each.step, PrepareData) for each in planned.steps):
         await require_unchanged(restore.source)
     return await with_room_to_restore(planned, context, restore.source)

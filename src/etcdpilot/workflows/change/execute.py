@@ -24,7 +24,7 @@ from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
-from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal, NeedsEdit
 from etcdpilot.workflows.change.other_identity import outdated_before_errors, require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
 from etcdpilot.workflows.change.plan_loop import (
@@ -71,7 +71,14 @@ async def execute(
             # "Nothing to do" is only said if it is true of all stages.
             shows_empty = change.then is None and not steps_done
             stage = Stage(context, file.limiting(change), dialog, record, shows_empty)
-            outcome = await run_stage(stage, file)
+            try:
+                outcome = await run_stage(stage, file)
+            except NeedsEdit as needed:
+                change = needed.amend(change)
+                file = await read_and_edit(path, state, change)
+                context = await reopen(exit_stack, file, context)
+                stage = replace(stage, context=context, change=file.limiting(change))
+                outcome = await run_stage(stage, file)
             show_outcome(outcome)
             steps_done += outcome.steps
 
@@ -163,6 +170,14 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
 
     With a `dialog`, raise Refused unless the plan is safe, and the user agrees to it.
     """
+    try:
+        return await first_plan(path, root, change, dialog)
+    except NeedsEdit as needed:
+        return await first_plan(path, root, needed.amend(change), dialog)
+
+
+async def first_plan(path: Path, root: Path, change: Change, dialog: Dialog | None) -> Plan:
+    """Read the cluster file and plan a change once, without a lock. A `dialog` is asked."""
     state = StateFolder(root)
     file = await read_and_edit(path, state, change)
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)

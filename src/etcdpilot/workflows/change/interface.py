@@ -11,9 +11,9 @@ from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.consent import NO_CONSENT, Consent
-from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
+from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy, Refused
 from etcdpilot.model.plans.events import Event
-from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.purposes import Purpose, no_edit
@@ -127,6 +127,17 @@ class Change:
     def title(self) -> str:
         """Return the command's name as the lock and the run's record show it."""
         return "repair" if self.repair_id else self.command
+
+
+class NeedsEdit(Refused):
+    """A plan is refused, but would pass with an edit of the cluster file that `amend` adds.
+
+    `execute` plans once more with the amended change. If that is not enough, the refusal stands.
+    """
+
+    def __init__(self, refusal: Refusal, amend: Callable[[Change], Change]) -> None:
+        super().__init__(refusal.what, code=refusal.code, why=refusal.why, remedy=refusal.remedy)
+        self.amend = amend
 
 
 class Dialog(Protocol):

@@ -45,7 +45,7 @@ class RestoreEdits:
         edits = [*await self.new_hosts(pending), *needs_of_pods(pending)]
         if self.snapshot is not None:
             with suppress(OSError, Corrupt):  # the plan verifies the file, and says what is wrong
-                edits += higher_quota(pending, self.snapshot)
+                edits += higher_quota(pending, self.snapshot.stat().st_size)
                 edits += newer_release(pending, self.snapshot)
         return edits
 
@@ -127,10 +127,10 @@ def needs_of_pods(pending: PendingEdits) -> list[SettingChange]:
     return edits
 
 
-def higher_quota(pending: PendingEdits, snapshot: Path) -> list[SettingChange]:
-    """Select the edits of the quota, if they raise one that the snapshot would nearly fill."""
+def higher_quota(pending: PendingEdits, size: int) -> list[SettingChange]:
+    """Select the edits of the quota, if they raise one that so many bytes would nearly fill."""
     before, after = smallest_quota(pending.applied), smallest_quota(pending.written)
-    if after <= before or not is_too_small(before, snapshot.stat().st_size):
+    if after <= before or not is_too_small(before, size):
         return []
     staying = pending.applied.names & pending.written.names
     own = [edit for name in sorted(staying) for edit in pending.of_entry(name, QUOTA)]

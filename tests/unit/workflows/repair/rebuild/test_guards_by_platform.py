@@ -96,6 +96,14 @@ async def quota(broken):
     assert "raise quota-backend-bytes" in broken.told
 
 
+async def quota_for_a_backup(broken):
+    broken.backup = shutil.copy(broken.database(), broken.folder / "member.aside-1")
+    broken.options = {"quota-backend-bytes": "1000"}
+    await is_refused(broken, Refused, "the quota of")
+    broken.options = {"quota-backend-bytes": str(1 << 20)}
+    await broken.rebuild(ALL_OPTIONS)
+
+
 async def clients_are_named(broken):
     names = (b"initialize", b"config", b"leader", b"members/a")
     broken.write([request(4, b"/service/pg/" + name, b"{}") for name in names])
@@ -256,6 +264,10 @@ TABLE = {
     newer_release: (PLATFORMS, {}),
     peer_urls: (MANAGED, {EMBEDDED: site.EMBEDDED.without["peer URLs"], DIRECTORY: ONE_MEMBER}),
     quota: (PLATFORMS, {}),
+    quota_for_a_backup: (
+        MANAGED,
+        dict.fromkeys((EMBEDDED, DIRECTORY), "A higher quota would not show before the start."),
+    ),
     clients_are_named: (PLATFORMS, {}),
     authentication: (PLATFORMS, {}),
     room: (PLATFORMS, {}),
