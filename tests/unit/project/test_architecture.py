@@ -223,7 +223,7 @@ def test_only_plan_of_makes_a_plan_or_decides_on_its_steps():
         if called == "replace" and any(each.arg == "steps" for each in call.keywords):
             changing.add(Path(file).name)
     assert making == {"general_checks.py", "saved_plans.py"}
-    assert changing == {"general_checks.py", "saved_plans.py", "first_release.py"}
+    assert changing == {"general_checks.py", "saved_plans.py", "guard_files.py"}
 
 
 def test_kinds_of_steps_are_grouped_only_by_their_traits():

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Rejected
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -21,11 +21,14 @@ from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.observing.members.entrances import client_endpoint
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
 
+if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
+
 FIRST_SECONDS = 1.0
 ANY_LEASE = 1  # the leader answers for a lease that does not exist, too
 
 # Sends one request about a lease to a member, with a timeout.
-LeaseRequest = Callable[[CoreClient, float], Awaitable[object]]
+type LeaseRequest = Callable[[CoreClient, float], Awaitable[object]]
 
 
 async def ask_for_time_to_live(client: CoreClient, seconds: float) -> None:
