@@ -106,16 +106,19 @@ def read_text(source: Source, kind: InputKind = CLUSTER_FILE) -> str:
 
 def read_lines(file: BinaryIO, source: Source, kind: InputKind) -> Iterator[tuple[int, str]]:
     """The lines of a file of any size, numbered from 1. `kind` limits each line. Files that were
-    joined may have a byte-order mark each."""
+    joined may have a byte-order mark each. If UTF-8 was cut off in the middle of a character, the
+    last line ends before that character."""
     name, head = name_of(source), file.read(HEAD)
     number = 0
     try:
-        decoder = codecs.getincrementaldecoder(encoding_of(head)[1])("surrogateescape")
+        encoding = encoding_of(head)[1]
+        decoder = codecs.getincrementaldecoder(encoding)("surrogateescape")
         text = io.IncrementalNewlineDecoder(decoder, translate=True)
         begun: list[str] = []
         size = 0
         for piece in chain((head,), iter(partial(read_some, file), b""), (b"",)):
-            *ended, rest = text.decode(piece, final=not piece).split("\n")
+            is_final = not piece and encoding != "utf-8"
+            *ended, rest = text.decode(piece, final=is_final).split("\n")
             for line in ended:
                 number += 1
                 yield number, _checked("".join((*begun, line)) if begun else line, number)

@@ -185,6 +185,8 @@ def test_an_export_that_was_cut_short_writes_nothing(
     too_large = write_line(Pair(b"/e/large", b"x" * 1_600_000)).encode()
     for text, cause in (
         (without_end, b"is incomplete"),
+        (without_end + b"{", b"--allow-incomplete"),
+        (without_end + '{"key": "/e/Ä'.encode()[:-1], b"--allow-incomplete"),
         (without_end + whole, b"is incomplete"),
         (whole + without_end, b"is incomplete"),
         (b"".join(all_lines[:-2] + all_lines[-1:]), b"its last line says 700"),

@@ -17,6 +17,7 @@ from etcdpilot.files.user_files import opened, read_lines
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import EXPORT_LINE
+from etcdpilot.model.units import plural
 
 AT_ONCE = 256
 NOT_IMPORTED = "No key was imported."
@@ -46,7 +47,8 @@ class Exports:
 
     def may_be_cut(self, text: str) -> bool:
         """Tell whether this broken line can be where an export was cut off."""
-        return self._keys is not None and text.startswith('{"') and not is_json(text)
+        begins_object = text == "{" or text.startswith('{"')
+        return self._keys is not None and begins_object and not is_json(text)
 
     def end(self) -> None:
         if not self.starts:
@@ -58,10 +60,8 @@ class Exports:
 
     def _lacks(self, reason: str) -> None:
         which = f" that begins in line {self.starts[-1]}" if len(self.starts) > 1 else ""
-        self.gap = (
-            self.gap
-            or f"The export{which} is incomplete: it contains {self._keys or 0} keys, and {reason}."
-        )
+        keys = plural(self._keys or 0, "key")
+        self.gap = self.gap or f"The export{which} is incomplete: it contains {keys}, and {reason}."
 
 
 def is_json(text: str) -> bool:
