@@ -54,6 +54,19 @@ def test_the_former_certificate_is_watched_until_a_person_confirms_the_new_one(b
     assert not findings(user)
 
 
+def test_files_that_come_back_from_before_a_rotation_are_not_ok(begin):
+    user = begin(members=1)
+    folder = issue(user, "shop", "--in-place")
+    old = shutil.copytree(folder, user.site.home / "old")
+    must(user, "pki rotate-ca")
+    shutil.copytree(old, folder, dirs_exist_ok=True)
+    (finding,) = findings(user)
+    assert (finding["rule"], finding["severity"]) == ("TLS-010", "error")
+    assert "shop.crt" in must(user, "doctor", 1)
+    follow(user, finding["commands"][0])
+    assert not findings(user)
+
+
 def test_moved_files_are_announced_and_a_retired_client_is_forgotten(begin):
     user = begin()
     for name in ("billing", "retired"):

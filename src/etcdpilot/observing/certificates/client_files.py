@@ -21,6 +21,7 @@ LARGEST = 1 << 20
 class SeenClient:
     record: IssuedClient  # corrected by what its files show
     facts: CertificateFacts | None  # None: its certificate is not where it was written
+    other: CertificateFacts | None = None  # what lies there in its place
 
 
 def look_at_clients(state: StateFolder) -> tuple[SeenClient, ...]:
@@ -42,7 +43,7 @@ def look_at_client(client: IssuedClient, state: StateFolder) -> SeenClient:
     if facts.fingerprint == client.replaces:  # an earlier release has recorded, but not written
         return SeenClient(client.with_certificate(facts), facts)
     if not is_same_client(facts, text, client, state):
-        return SeenClient(client, None)
+        return SeenClient(client, None, other=facts)
     is_watched = client.is_written and not client.in_place
     former = [x for x in client.copies if is_watched and x.fingerprint != facts.fingerprint]
     announced = client.announced and facts.authority_key_id == client.authority_key_id

@@ -28,6 +28,7 @@ COPY = "these files to the client, and restart it if it reads them only at its s
 def collect_clients(inputs: CertificateInput) -> Iterator[CollectedCertificate]:
     for seen in look_at_clients(inputs.state):
         client = seen.record
+        is_refused = has_untrusted_file(seen, inputs)
         newest = CollectedCertificate(
             ISSUED,
             client.paths[0],
@@ -35,7 +36,7 @@ def collect_clients(inputs: CertificateInput) -> Iterator[CollectedCertificate]:
             "a client",
             None,
             ends=client.newest.not_after,
-            trusted=signer_of(client.newest, inputs) is not None,
+            trusted=signer_of(client.newest, inputs) is not None and not is_refused,
             findings=tuple(
                 replace(each, about=client.label(client.newest))
                 for each in newest_findings(seen, inputs)
@@ -67,6 +68,13 @@ def signer_of(copy: ClientCopy, inputs: CertificateInput) -> AuthorityKept | Non
     return next((x for x in trusted if x.facts.subject_key_id == copy.authority_key_id), None)
 
 
+def has_untrusted_file(seen: SeenClient, inputs: CertificateInput) -> bool:
+    """Tell whether a certificate of another CA has replaced ours, as from an old copy."""
+    trusted = inputs.recorded.trusted(client_authority(inputs.wanted))
+    key_ids = [each.facts.subject_key_id for each in trusted]
+    return seen.other is not None and seen.other.authority_key_id not in key_ids
+
+
 def is_of_old_authority(copy: ClientCopy, inputs: CertificateInput) -> bool:
     """Tell whether the next phase of a rotation ends the trust in its CA."""
     rotation = inputs.recorded.rotation
@@ -89,6 +97,11 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
     if signer is None:
         what = "was signed by a CA that members no longer trust"
         yield Finding.warning("TLS-010", where, what, "Members reject it.", remedy)
+        return
+    if has_untrusted_file(seen, inputs):
+        severity = Severity.ERROR if client.in_place else Severity.WARNING
+        what = "was replaced by a certificate of a CA that members do not trust"
+        yield Finding("TLS-010", severity, where, what, "Members reject it.").with_fix(remedy)
         return
     if inputs.now < copy.not_before:
         what = f"is not valid before {time_text(copy.not_before)}"
@@ -168,11 +181,14 @@ def issuing_again(seen: SeenClient, inputs: CertificateInput) -> Advice:
         return "Get a new certificate for the client from the CA that signs them now."
     if is_closed(client):
         return Remedy("Issue it again, as root:", client.renewal.plus("--owner USER"))
+    renewal = client.renewal.plus("--force") if seen.other else client.renewal
+    if client.in_place and seen.other:
+        return Remedy("Issue it again:", renewal.plus("--in-place"))
     if client.in_place and seen.facts:
-        return Remedy("Issue it again:", client.renewal)
+        return Remedy("Issue it again:", renewal)
     return Remedy(
         "Issue it again:",
-        client.renewal,
+        renewal,
         f"Copy {COPY}",
         *(f"    {path}" for path in client.paths),
         "Then say so:",
