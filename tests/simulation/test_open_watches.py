@@ -161,6 +161,16 @@ def test_access_is_taken_while_a_host_is_down_and_the_restart_follows_later(begi
     assert survivors(user, before) == 0 and not is_reported(user)
 
 
+def test_a_stopped_member_that_the_same_plan_starts_has_no_open_watch(begin):
+    user = begin(auth=True)
+    fault(user, "stop", 2)
+    before = processes(user)
+    change_auth(user, remove_user)
+    must(user, "apply --yes")
+    assert survivors(user, before) == 0
+    assert OPEN_WATCHES not in must(user, "doctor --details")
+
+
 def test_a_person_ends_the_problem_but_not_the_next_one(begin):
     user = begin(auth=True, members=1)
     must(user, "apply --new-password web --yes")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Collection
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, assert_never
@@ -22,6 +22,7 @@ from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.open_watches import OpenWatches
+from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,
     EnableAuthentication,
@@ -77,23 +78,30 @@ async def record_open_watches(step: UserStep, context: StepContext) -> None:
     if is_recorded or not context.planned[0].relies_on.states:
         return
     names = sorted(context.before_step.voters)
-    marks = await asyncio.gather(*(process_mark(name, context) for name in names))
-    processes = tuple(zip(names, marks, strict=True))
+    starting = hosts_with_trait(steps, Trait.STARTS)
+    marks = await asyncio.gather(*(process_mark(name, starting, context) for name in names))
+    processes = tuple(
+        (name, mark) for name, mark in zip(names, marks, strict=True) if mark is not None
+    )
     context.state.write(OPEN_WATCHES, OpenWatches(context.clock.now(), processes))
 
 
-async def process_mark(name: str, context: StepContext) -> str:
+async def process_mark(name: str, starting: Collection[str], context: StepContext) -> str | None:
     """Return what tells a member's process from its next one, or an empty text if it is not known.
 
-    The host of a member that does not answer is not asked, because that may take long.
+    Return None if it is stopped. The host of a member that does not answer is asked only if the
+    plan is `starting` it, because a lost host would take long.
     """
-    if context.before_step.state_of(name) is not MemberState.VOTING:
+    answers = context.before_step.state_of(name) is MemberState.VOTING
+    if not answers and name not in starting:
         return ""
     try:
         host = await context.driver(name).inspect()
     except HostFailed:
         return ""
-    return platform_of(context.wanted).process_mark(host) if host.runs else ""
+    if host.runs:
+        return platform_of(context.wanted).process_mark(host)
+    return "" if answers or host.silent_node else None
 
 
 def work_for(step: UserStep, context: StepContext) -> Awaitable[None]:
