@@ -136,6 +136,16 @@ def test_a_restore_with_an_export_from_before_a_rescue_is_refused(begin):
     require_refusal_of_former_cas(user)
 
 
+def test_doctor_asks_for_the_backup_that_an_interrupted_rotation_owes(begin):
+    user = begin(members=1)
+    export_without_recovery_key(user)
+    assert user.type("pki rotate-ca", killed_at="archive the old").code == KILLED
+    assert "bring the former CAs back" in must(user, "doctor")
+    must(user, "backup save")
+    assert "former CAs" not in must(user, "doctor")
+    require_refusal_of_former_cas(user)
+
+
 def test_a_rotation_is_finished_only_when_both_stores_name_the_new_cas(begin):
     user = begin(members=1)
     first, second = user.site.home / "backups", user.site.home / "copies"

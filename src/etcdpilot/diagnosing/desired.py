@@ -135,6 +135,21 @@ def unfinished_operations(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding(UNFINISHED_OPERATION, severity, CLUSTER, what, why, remedy, about=about)
 
 
+def new_cas_without_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report a replacement of the CAs that has ended before its backup."""
+    desired = evidence.desired
+    if desired is not None and desired.lacks_backup_of_new_cas and not desired.is_changing:
+        yield Finding(
+            UNFINISHED_OPERATION,
+            Severity.WARNING,
+            CLUSTER,
+            "The CAs were replaced, but not every backup store has a backup that names the new ones.",
+            "A restore with an older copy of the state could bring the former CAs back.",
+            Remedy("Save one:", Command("backup save")),
+            about="new-cas",
+        )
+
+
 def watches_without_access(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report the members that have not started since a change took access away."""
     desired = evidence.desired
@@ -325,6 +340,7 @@ RULES = (
     refused,
     differs,
     unfinished_operations,
+    new_cas_without_backup,
     watches_without_access,
     backups,
     backup_stores,

@@ -325,6 +325,7 @@ class DesiredState:
     state_problem: tuple[str, str, Advice] | None = None  # of a shared state: what, why, remedy
     outdated: Outdatedness | None = None  # the state or the cluster file of this machine
     open_watches: OpenWatches | None = None  # of clients that have lost their access
+    lacks_backup_of_new_cas: bool = False
 
 
 @dataclass(frozen=True, slots=True)

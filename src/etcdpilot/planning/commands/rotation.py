@@ -337,8 +337,14 @@ def owes_final_backup(recorded: RecordedState, now: datetime) -> bool:
     backup counts, so that the command begins a new rotation again."""
     if recorded.rotation is not None or recorded.rotated is None or not recorded.awaits_backup:
         return False
-    has_later = recorded.backed_up is not None and recorded.backed_up > recorded.rotated
-    return just_rotated(recorded, now) or not has_later
+    return just_rotated(recorded, now) or lacks_backup_of_new_cas(recorded)
+
+
+def lacks_backup_of_new_cas(recorded: RecordedState) -> bool:
+    """Tell whether no backup has followed the last replacement of the CAs."""
+    if recorded.rotation is not None or recorded.rotated is None or not recorded.awaits_backup:
+        return False
+    return recorded.backed_up is None or recorded.backed_up <= recorded.rotated
 
 
 def no_rotation_now(inputs: PlanningInput) -> Refusal | None:

@@ -33,6 +33,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.checks.data import missing_or_old_data
     from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
     from etcdpilot.planning.commands.apply import plan as apply_plan
+    from etcdpilot.planning.commands.rotation import lacks_backup_of_new_cas
     from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
     from etcdpilot.planning.converge.watches import open_watches
     from etcdpilot.releases.local_binaries import has_own_directory
@@ -69,6 +70,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         state_problem=(problem.what, problem.why, problem.advice) if problem else None,
         gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
         open_watches=open_watches(inputs),
+        lacks_backup_of_new_cas=lacks_backup_of_new_cas(inputs.recorded),
     )
 
 
