@@ -8,6 +8,7 @@ import pytest
 
 from lab.generators.simulate import company
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.generators.simulate.world import patroni
 from lab.generators.simulate.world.api import EtcdApi
 from lab.generators.simulate.world.calls import refusal
 from lab.generators.simulate.world.machine import File
@@ -63,6 +64,25 @@ def test_the_endpoints_of_an_api_server_decide_whether_it_is_refused(begin, endp
     files[API_CERTIFICATE] = of_another_ca()
     assert (answer(doctor(user), "clients") == "no") is is_ours
     assert ("Nothing needs a repair" in user.type("repair").text) is not is_ours
+
+
+@pytest.mark.parametrize("side", ["consumer", "etcd"])
+def test_a_consumer_whose_password_is_refused_is_an_error_until_the_advice_is_followed(begin, side):
+    user = begin(consumers=True, auth=True)
+    if side == "consumer":
+        files = user.world.machines[PATRONI_HOST].files
+        password = user.site.password_of("patroni").encode()
+        files[patroni.SETTINGS] = File(files[patroni.SETTINGS].content.replace(password, b"old"))
+    else:
+        for process in user.world.processes:
+            users = process.store.users
+            users["patroni"] = users["patroni"]._replace(password="set by hand")
+    report = doctor(user)
+    first = report["findings"][0]
+    assert (first["severity"], answer(report, "clients")) == ("error", "no")
+    assert "Nothing needs a repair" not in user.type("repair").text
+    assert user.type_literally(tuple(first["commands"][0]["argv"][1:])).code == 0
+    assert answer(doctor(user), "clients") == "yes"
 
 
 def test_status_says_that_it_has_not_read_the_certificates_of_consumers(begin):

@@ -32,6 +32,7 @@ from etcdpilot.model.code_names import (
     PARKED_CONTROL_PLANE,
     PEERS_BLOCKED,
     REFUSED_CONSUMER,
+    REFUSED_PASSWORD,
     SECOND_MANIFEST,
     SERVICE_NOT_ENABLED,
     TLS_PREFIX,
@@ -54,6 +55,7 @@ IN_THE_WAY = {
     FAILING_HEALTH_CHECK: "a health check or readiness probe fails",
     PARKED_CONTROL_PLANE: "the control plane of Kubernetes is stopped",
     REFUSED_CONSUMER: "the members refuse a consumer",
+    REFUSED_PASSWORD: "etcd refuses the password of a consumer",
     AUTH_WITHOUT_PASSWORD: "etcd wants a password that its release does not have",
 }
 OF_LOSS = (

@@ -151,4 +151,11 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "interrupts the cluster. If you know that no such client is connected, run `etcdpilot upkeep run --only "
         "doctor` and `etcdpilot upkeep accept AUTH-008`.",
     ),
+    "AUTH-009": Explanation(
+        "etcd refuses the password of a consumer",
+        "A login with the user and the password from the program's settings has failed. One of the two sides was "
+        "changed by hand, or the program has missed a new password.",
+        "etcd serves, but that program is locked out at its next login.",
+        "Run `etcdpilot apply`. If the password was changed in etcd, add `--new-password USER`.",
+    ),
 }

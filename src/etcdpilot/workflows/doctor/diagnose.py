@@ -67,6 +67,7 @@ from etcdpilot.workflows.change.returned_members import (
     look_at_old_hosts,
 )
 from etcdpilot.workflows.context.machines import left_machines
+from etcdpilot.workflows.doctor.consumer_logins import ConsumerLogin, read_logins, refused_logins
 from etcdpilot.workflows.doctor.desired_state import compare_auth, desired_state
 from etcdpilot.workflows.doctor.past_data import (
     note_detached,
@@ -274,6 +275,7 @@ async def observe_cluster(
     )
     pending_pods = asyncio.ensure_future(observe_pods(context.wanted))
     pending_kubeadm = asyncio.ensure_future(check_kubeadm_config(context.wanted, recent))
+    pending_logins = asyncio.ensure_future(read_consumer_logins(context.wanted, recent))
     evidence, (certificates, unseen), old_hosts, elsewhere, hosts, outdated = await asyncio.gather(
         ask_members(context.connection, context.wanted.roster, effort=effort),
         certificate_findings(context, recent, pending_hosts),
@@ -292,8 +294,10 @@ async def observe_cluster(
     with without_waiting_again(evidence.members):
         inputs = await with_users_observed(context, inputs)
         auth = await compare_auth(context, inputs)
+    logins, refused = await pending_logins, []
     if observed.membership.quorum.holds:  # a mount can hang, which must not delay a repair
         backups = await with_stores_checked(backups, context)
+        refused = await refused_logins(logins, context)
 
     reached_hosts = known_values(hosts)
     all_hosts = reached_hosts | {machine.name: host for machine, host in old_hosts.items()}
@@ -317,6 +321,7 @@ async def observe_cluster(
             *certificates,
             *still_installed(old_hosts, context.wanted, recorded),
             *await pending_kubeadm,
+            *refused,
         ),
         client_ports=await probe_tunnelled_ports(context, evidence, context.hosts.routes.tunnels),
         edited_starts=tuple(edited_starts(inputs)),
@@ -429,6 +434,13 @@ async def check_kubeadm_config(
     from etcdpilot.workflows.change.kubeadm_config import look_for_findings
 
     return await look_for_findings(wanted)
+
+
+async def read_consumer_logins(
+    wanted: ClusterSpec, recent: ClusterEvidence | None
+) -> list[ConsumerLogin]:
+    """Read none with `recent` evidence, from which `certificate_findings` carries the findings."""
+    return [] if recent is not None else await read_logins(wanted)
 
 
 def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
