@@ -54,9 +54,9 @@ def save(
     scheduled: bool,
     new_store: bool,
 ) -> None:
-    """Take a backup from the healthiest member and verify it: checksum, structure, and the member's
-    own hash of keys. If the database is above 32 MiB, a sample of keys is compared instead of the
-    hash, which would delay writes."""
+    """Take a backup from the healthiest member, and verify its checksum and every page. Its keys
+    are compared with the member's: up to 32 MiB by a hash, and above that only in a sample,
+    because a hash would delay writes."""
     from etcdpilot.workflows.backup.backups import begin_new_stores, take_backup
 
     chosen = call.choose_cluster()

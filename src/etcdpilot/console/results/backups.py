@@ -40,11 +40,12 @@ SIGNS = {
     ChangeKind.CHANGED: "~",
     ChangeKind.REWRITTEN: "=",
 }
+# What follows the checks of the file. Only a complete comparison stands behind "verified".
 KEYS_COMPARED = {
-    KeysCompared.NOT: "hash of keys not compared",
-    KeysCompared.HASH: "same hash of keys as the member",
-    KeysCompared.PRESENT: "same keys as the member",
-    KeysCompared.SAMPLE: "a sample of its keys is the same on the member",
+    KeysCompared.NOT: "\n  not checked: whether the member has the same keys",
+    KeysCompared.HASH: ", same hash of keys as the member",
+    KeysCompared.PRESENT: ", same keys as the member",
+    KeysCompared.SAMPLE: "\n  only sampled: whether the member has the same keys",
 }
 
 # These columns give way on a narrow terminal. The name of a backup has its revision and its time.
@@ -58,7 +59,7 @@ def saved_text(saved: Saved) -> str:
         f"{mark(True)} {clean(saved.where)}" + ("" if saved.fresh else "  (already stored)"),
         f"  revision {manifest.revision}    {plural(manifest.keys, 'key')}    {size(manifest.size)}"
         f"    from {clean(manifest.member)}, etcd {clean(manifest.etcd_version)}, in {manifest.duration.total_seconds():.2f} s",
-        f"  verified: SHA-256, every page, {keys}",
+        f"  verified: SHA-256, every page{keys}",
     ]
     lines += [f"  name: {clean(manifest.name)}"] if "://" in saved.where else []
     lines += [f"  {v2_text(manifest.v2)}"] if manifest.v2 else []
