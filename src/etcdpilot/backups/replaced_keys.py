@@ -37,12 +37,14 @@ class ReplacedKeysWriter:
     def __init__(self, spool: BinaryIO) -> None:
         self._spool, self._separator = spool, b""
         self._failure: OSError | None = None
+        self.has_values = False  # a key that exists is among them
         self._write(b'{"etcdpilot": "%s", "version": %d, "keys": [' % (FORMAT.encode(), VERSION))
 
     def add(self, key: bytes, stored: KeyValue | None) -> None:
         """Add a key with its present value, or None if it does not exist."""
         row = b'{"key": "%s"' % b64encode(key)
         if stored is not None:
+            self.has_values = True
             row += b', "value": "%s", "lease": %d' % (b64encode(stored.value), stored.lease)
         self._write(self._separator + row + b"}")
         self._separator = b", "

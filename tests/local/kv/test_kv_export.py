@@ -7,6 +7,7 @@ import json
 import os
 import random
 import shlex
+import shutil
 import subprocess
 import threading
 from collections.abc import AsyncIterator
@@ -221,6 +222,34 @@ def test_the_printed_command_takes_an_import_back_after_a_compaction(etcd_cluste
     call_with_client(etcd_cluster, lambda client: client.kv.compact(later.header.revision))
     kv(etcd_cluster, *advised(said, "undo"), "--yes")
     assert stored(etcd_cluster) == [(b"/e/a", b"newer"), (b"/e/b", b"later")]
+    delete_all_keys(etcd_cluster)
+
+
+@pytest.fixture
+def without_room_for_replaced_keys(etcd_cluster):
+    folder = next(etcd_cluster.file.parent.rglob("identity.json")).with_name("replaced-keys")
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.touch()
+    yield
+    folder.unlink()
+
+
+@pytest.mark.usefixtures("without_room_for_replaced_keys")
+def test_no_value_is_replaced_unless_it_is_saved_or_given_up(etcd_cluster, tmp_path):
+    delete_all_keys(etcd_cluster)
+    first = call_with_client(etcd_cluster, lambda client: client.kv.put("/e/a", "old"))
+    file = tmp_path / "export"
+    file.write_bytes(kv(etcd_cluster, "export", "/e/"))
+    for words in (("import", str(file)), ("undo", "/e/", f"--revision={first.header.revision}")):
+        yes = ("--yes",) if words[0] == "undo" else ()
+        kv(etcd_cluster, "put", "/e/a", "newer")
+        said = run(etcd_cluster, "kv", *words, *yes, code=3).stderr
+        assert stored(etcd_cluster) == [(b"/e/a", b"newer")]
+        kv(etcd_cluster, *advised(said, words[0]), *yes)
+        assert stored(etcd_cluster) == [(b"/e/a", b"old")]
+        delete_all_keys(etcd_cluster)
+        kv(etcd_cluster, *words, *yes)  # a missing key has no value to lose
+        assert stored(etcd_cluster) == [(b"/e/a", b"old")]
     delete_all_keys(etcd_cluster)
 
 

@@ -47,7 +47,7 @@ class Exports:
 
     def may_be_cut(self, text: str) -> bool:
         """Tell whether this broken line can be where an export was cut off."""
-        begins_object = text == "{" or text.startswith('{"')
+        begins_object = text.strip() == "{" or text.startswith('{"')
         return self._keys is not None and begins_object and not is_json(text)
 
     def end(self) -> None:

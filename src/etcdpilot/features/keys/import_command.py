@@ -18,6 +18,7 @@ from etcdpilot.console.selecting.invocation import DRY_RUN
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster
 from etcdpilot.features.keys.export_commands import API
+from etcdpilot.features.keys.undo_command import ACCEPT_UNSAVED, UNSAVED, way_back
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.units import plural
@@ -38,6 +39,7 @@ TYPABLE = re.compile(rb"(?!-)[ -~]*|")  # the beginning of a key that can be an 
 @flag("--only-missing", help="Keep the value of every key that exists.")
 @flag("--leases", help="Grant new leases for keys that had one, or a TTL of v2.")
 @flag(INCOMPLETE, help="Import an export that was cut off, or from which lines were removed.")
+@ACCEPT_UNSAVED
 @API(help="With v2, write the keys to etcd's old API, with their directories and TTLs.")
 @DRY_RUN
 def import_(where: KeyCluster, source: str, api: str, **options: bool) -> None:
@@ -48,9 +50,11 @@ def import_(where: KeyCluster, source: str, api: str, **options: bool) -> None:
     from etcdpilot.features.keys.export_files import export_file
     from etcdpilot.workflows.keys.writes import KeyImport
 
-    on_purpose = None if options["allow_incomplete"] else with_incomplete(source, api, options)
+    typed = as_typed(source, api, options)
+    on_purpose = None if options["allow_incomplete"] else typed.plus(INCOMPLETE)
+    unsaved = None if options["accept_data_loss"] else typed.plus(UNSAVED)
     only_missing = options["only_missing"]
-    saved = way_back = None
+    saved = back = None
     with export_file(source) as file:
         if IS_DRY_RUN.get():
             count = asyncio.run(count_keys(file, on_purpose))
@@ -66,17 +70,17 @@ def import_(where: KeyCluster, source: str, api: str, **options: bool) -> None:
                 only_missing=only_missing,
                 with_leases=options["leases"],
             )
-            done, saved, way_back = asyncio.run(import_to_v3(where, file, on_purpose, begin))
+            done, saved, back = asyncio.run(import_to_v3(where, file, on_purpose, unsaved, begin))
     show_result(where, done, saved)
-    if way_back is not None:
-        say(way_back, err=True)
+    if back is not None:
+        say(back, err=True)
 
 
-def with_incomplete(source: str, api: str, options: dict[str, bool]) -> Command:
-    """Return this command with the option that accepts an incomplete export."""
+def as_typed(source: str, api: str, options: dict[str, bool]) -> Command:
+    """Return this command, so that advice can add an option."""
     flags = [f"--{name.replace('_', '-')}" for name, is_on in options.items() if is_on]
     command = Command("kv import {}", source).option("--api", "v2" if api == "v2" else None)
-    return command.plus("{}", [*flags, INCOMPLETE])
+    return command.plus("{}", flags)
 
 
 async def count_keys(file: ExportFile, on_purpose: Command | None) -> int:
@@ -89,9 +93,16 @@ async def count_keys(file: ExportFile, on_purpose: Command | None) -> int:
 
 
 async def import_to_v3(
-    where: KeyCluster, file: ExportFile, on_purpose: Command | None, begin: Callable[..., KeyImport]
+    where: KeyCluster,
+    file: ExportFile,
+    on_purpose: Command | None,
+    unsaved: Command | None,
+    begin: Callable[..., KeyImport],
 ) -> tuple[Imported, Path | None, Remedy | None]:
     """Return what was written, the file with the keys that this has replaced, and the way back.
+
+    `on_purpose` and `unsaved` are the commands that accept an incomplete export, and keys that
+    cannot be saved. Each is None if the user has given that option.
 
     If the writes fail or are interrupted, the way back is printed here.
     """
@@ -100,33 +111,38 @@ async def import_to_v3(
     counter = Counter(where.call.wants_json)
     async with where.client() as client:
         work = begin(client, progress=counter.imported)
-        saved, way_back = await check_and_save(where, file, on_purpose, work)
+        saved, back = await check_and_save(where, file, on_purpose, unsaved, work)
         done = None
         try:
             done = await work.run(file.checked_lines(on_purpose))
         except ClusterFailed as error:
-            flags = work.again if on_purpose else [*work.again, INCOMPLETE]
+            flags = list(work.again)
+            flags += [] if on_purpose else [INCOMPLETE]
+            flags += [] if unsaved else [UNSAVED]
             again = Command("kv import {}", file.source).plus("{}", flags)
             go_on = Remedy(f"{work.done.keys} keys were written. To continue:", again)
             error.advice = Remedy(error.advice, go_on)
             raise
         finally:
             counter.end()
-            if done is None and way_back is not None:
-                say(way_back, err=True)
-    return done, saved, way_back
+            if done is None and back is not None:
+                say(back, err=True)
+    return done, saved, back
 
 
 async def check_and_save(
-    where: KeyCluster, file: ExportFile, on_purpose: Command | None, work: KeyImport
+    where: KeyCluster,
+    file: ExportFile,
+    on_purpose: Command | None,
+    unsaved: Command | None,
+    work: KeyImport,
 ) -> tuple[Path | None, Remedy | None]:
     """Check the whole export, and save the keys that it changes. Nothing is written to etcd.
 
     Returns their file, and the way back. Both are None if no key changes.
     """
     from etcdpilot.backups.replaced_keys import collecting_replaced
-    from etcdpilot.features.keys.undo_command import way_back
-    from etcdpilot.features.keys.undo_copies import NOT_SAVED, save_replaced
+    from etcdpilot.features.keys.undo_copies import report_unsaved, save_replaced
     from etcdpilot.workflows.keys.import_survey import ImportSurvey
 
     with collecting_replaced() as replaced:
@@ -135,9 +151,9 @@ async def check_and_save(
         if survey.prefix is None:
             return None, None
         if survey.header is None:
-            warn(f"{NOT_SAVED} This user may not read them.")
+            report_unsaved("This user may not read them.", None if work.only_missing else unsaved)
             return None, None
-        saved = save_replaced(replaced, where, survey.header.cluster_id)
+        saved = save_replaced(replaced, where, survey.header.cluster_id, unsaved)
     typable = TYPABLE.match(survey.prefix)
     assert typable is not None
     options = ["--include-leased"] if work.with_leases else []

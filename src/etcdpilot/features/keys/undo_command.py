@@ -33,6 +33,11 @@ if TYPE_CHECKING:
 
 MOST_SHOWN = 50
 EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to delete"}
+UNSAVED = "--accept-data-loss"
+ACCEPT_UNSAVED = flag(
+    UNSAVED,
+    help="Write even if the replaced keys cannot be saved. That loses writes at the next compaction.",
+)
 
 
 @click.command()
@@ -46,6 +51,7 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @flag("--only-missing", help="Bring back deleted keys, and change no other.")
 @flag("--drop-leases", help="Also write keys whose lease has ended. They never expire.")
 @flag("--include-leased", help="Also change leased keys, such as held locks.")
+@ACCEPT_UNSAVED
 @IGNORE_HASH
 @with_store
 @with_keys
@@ -115,7 +121,8 @@ async def carry_out(
 
     counter = views.Counter(call.wants_json)
     async with past.where.client() as client:
-        plan, earlier = await planned(past, client, prefix, revision, options)
+        of_plan = {name: is_on for name, is_on in options.items() if name != "accept_data_loss"}
+        plan, earlier = await planned(past, client, prefix, revision, of_plan)
         if past.backup and click.get_current_context().meta.get(SPARES_KUBERNETES):
             refuse_objects(plan, past.backup)
         if call.prints_text or not (dry_run or call.yes):
@@ -124,7 +131,9 @@ async def carry_out(
         work = KeyUndo(client, plan, lambda done: counter.show(done, len(plan.reversals)))
         try:
             if plan.reversals and not dry_run:
-                saved = await keep_replaced(plan, past.where, client)
+                again = repetition(past, prefix, revision, earlier, options)
+                all_the_same = None if options["accept_data_loss"] else again.plus(UNSAVED)
+                saved = await keep_replaced(plan, past.where, client, all_the_same)
                 await work.run(agree)
         except ClusterFailed as error:
             error.advice = Remedy(error.advice, how_to_continue())

@@ -267,9 +267,10 @@ REFUSALS: dict[str, Explanation] = {
         "Restore a kept copy that the refusal names, or run `etcdpilot restore latest`.",
     ),
     "REF-043": Explanation(
-        "A recovery or a start would lose writes",
+        "A recovery, a start or a change of keys would lose writes",
         "A member has writes that the chosen data lacks, or there is no room for a copy of data that could not be compared. "
-        "Or another copy contradicts that data, or may be newer and cannot be read.",
+        "Or another copy contradicts that data, or may be newer and cannot be read. Or `kv import` or `kv undo` "
+        "cannot save the keys that it would replace.",
         "They may have been acknowledged.",
         "Choose the newer data, make room, or pass `--accept-data-loss`.",
     ),
