@@ -150,7 +150,7 @@ def test_an_encrypted_backup_is_hashed_without_a_key(begin):
     with user.site.editing() as document:
         document["backup"]["encrypt-to"] = [document["backup"]["recovery-key"]]
     assert user.type("apply --yes").code == 0
-    saved = json.loads(user.site.run(("backup", "save", "-o", "json")).text)
-    assert saved["where"].endswith(".age") and answer(doctor(user), "restore") == "yes"
-    flip_a_byte(Path(saved["where"].removeprefix("file://")))
+    assert user.type("backup save").code == 0
+    assert answer(doctor(user), "restore") == "yes"
+    flip_a_byte(max((user.site.home / "backups").rglob("*.db.zst.age")))
     assert answer(doctor(user), "restore") == "no"

@@ -21,8 +21,11 @@ def give_password_file(user, name, roles=("orders",)):
     return file
 
 
-def survive_an_outage(user):
-    """Run the commands of a bad night. Each must succeed."""
+def survive_an_outage(user, unread_store=""):
+    """Run the commands of a bad night. Each must succeed.
+
+    A rebuild uses the stores, which may have newer data. So it asks about one that it cannot read.
+    """
     must(user, "status")
     must(user, "backup save")
     for damage in ("stop", "wipe"):
@@ -31,7 +34,11 @@ def survive_an_outage(user):
     fault(user, "wipe", 1)
     fault(user, "wipe", 2)
     assert "etcdpilot repair" in must(user, "doctor", code=1)
-    must(user, "repair --yes --rebuild")
+    if unread_store:
+        assert unread_store in must(user, "repair --yes --rebuild", code=3)
+        must(user, "repair --yes --rebuild --accept-data-loss")
+    else:
+        must(user, "repair --yes --rebuild")
     must(user, "restore latest --yes")
 
 
@@ -117,4 +124,4 @@ def test_files_for_other_tasks_block_no_recovery(begin):
         document["upkeep"]["heartbeat-file"] = "gone"
         other = {"program": "other", "name": "shop", "hosts": [HOSTS[5]], "unit": "shop"}
         document["consumers"].append(other | {"file": "/etc/shop.conf", "template": "gone.tmpl"})
-    survive_an_outage(user)
+    survive_an_outage(user, unread_store=store["store"])
