@@ -89,6 +89,19 @@ def test_an_option_that_is_both_flag_and_variable_is_corrected_in_place(site):
 
 
 @only_long
+def test_damage_that_only_a_start_shows_is_named_and_leads_to_a_rejoin(site):
+    host, database = site.hosts[1], f"{USUAL.data}/member/snap/db"
+    site.stop(host)
+    damaging = f"/bin/dd if=/dev/zero of={database} bs=16k count=1 conv=notrunc"
+    host.run(f"printf '[ ! -e /tmp/armed ] || {{ rm /tmp/armed; {damaging}; }}' >/opt/once.sh")
+    host.run(f"sed -i '/^ExecStart=/i ExecStartPre=/bin/sh /opt/once.sh' {USUAL.unit}")
+    host.run(f"touch /tmp/armed; chown --reference={database} /tmp/armed; systemctl daemon-reload")
+    said = site.repair("--accept-data-loss")
+    assert "etcd-2 did not start" in said and "its database is damaged" in said
+    site.assert_whole(adopted=False)
+
+
+@only_long
 def test_a_restart_after_which_the_member_crashes_gets_no_tick(site):
     host = site.hosts[1]
     site.stop(host)

@@ -78,11 +78,18 @@ async def restart_or_roll_back(
     """Raise ClusterFailed after a rollback. The members that still wait keep their files."""
     failures = await gather_all(*(restart(each, context) for each in corrections))
     error = None
+    damage: dict[str, str] = {}
     for correction, failure in zip(corrections, failures, strict=True):
         member = member_of(correction, context)
         is_wrong = failure and correction.must_work and not correction.rejoins
         if is_wrong and not await shows_next_fault(correction, member):
             error = await roll_back(correction, failure, context)
+        elif (
+            failure
+            and is_only_start(correction)
+            and (why := await logged_damage(correction, member))
+        ):
+            damage[correction.name] = why
         elif failure and member.installed.engine and is_only_start(correction):
             log = Remedy("Read its log:", member.installed.log.command)
             error = ClusterFailed(f"Could not start {member.installed.where}.", remedy=log)
@@ -90,10 +97,22 @@ async def restart_or_roll_back(
             context.problems.append(f"{correction.name} did not come up")
         await member.finish()
         context.uncorrected.pop(correction.name)
+    if damage:  # the next round of the repair may be unable to read that again
+        why = "\n".join(f"{name}: {sentence}." for name, sentence in damage.items())
+        error = error or ClusterFailed(f"{listed(tuple(damage))} did not start.", why=why)
+        error.with_facts(damaged=sorted(damage))
     if error is not None:
         for waiting in context.uncorrected.values():
             await member_of(waiting, context).finish()
         raise error
+
+
+async def logged_damage(correction: MemberCorrection, member: ForeignMember) -> str:
+    """Return the damage of its data that a member's log gives as the cause of its failed start."""
+    from etcdpilot.observing.starts.failed_starts import damage_in_log
+
+    asked = MemberLocation(correction.name, {}, correction.data, member.installed.log)
+    return await damage_in_log(member.installed.machine.run, asked)
 
 
 async def shows_next_fault(correction: MemberCorrection, member: ForeignMember) -> bool:

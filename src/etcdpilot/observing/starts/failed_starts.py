@@ -169,6 +169,14 @@ async def damage_of(run: RunScript, location: MemberLocation) -> tuple[str, ...]
     return start_damage(await examine(run, location))
 
 
+async def damage_in_log(run: RunScript, location: MemberLocation) -> str:
+    """Return the damage that a member's log gives as the cause of a start that has just failed."""
+    logged = await log_answers(run, location)
+    log = logged if isinstance(logged, Unknown) else parse_log(logged, location)
+    crash = (log.value.crash or log.value.repeated) if isinstance(log, Known) else None
+    return crash.sentence if crash and crash.fault in DAMAGES else ""
+
+
 def start_damage(found: StartEvidence) -> tuple[str, ...]:
     """Why it cannot start with its data, as `doctor` says it. The log counts only if nothing was
     put in the place of the data since."""
