@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -125,6 +126,20 @@ def test_a_restore_with_an_export_from_before_a_rotation_is_refused(begin, in_po
     export_without_recovery_key(user)
     must(user, "pki rotate-ca")
     require_refusal_of_former_cas(user)
+
+
+def test_imported_cas_need_consent_while_the_store_cannot_confirm_them(begin, monkeypatch):
+    user = begin(members=1)
+    export_without_recovery_key(user)
+    must(user, f"backup save {user.site.home}/by-hand.db")
+    lose_site(user)
+    must(user, f"state import {user.site.home}/old.state")
+    monkeypatch.setattr(
+        DirectoryStore, "list", AsyncMock(side_effect=StoreFailed("", "No answer."))
+    )
+    assert "BAK-018" in must(user, f"restore {user.site.home}/by-hand.db", 3)
+    (with_consent,) = advised(user.results[-1])
+    must(user, with_consent)
 
 
 def test_a_restore_with_an_export_from_before_a_rescue_is_refused(begin):

@@ -59,7 +59,8 @@ STORE_CODES: dict[str, Explanation] = {
     ),
     "BAK-018": Explanation(
         "The restore would not keep the cluster's CAs",
-        "The store has a copy of the state that was not opened, or names later CAs than the state has.",
+        "The store has a copy of the state that was not opened, or names later CAs than the state has. "
+        "Or the CAs are from an export, and the store that would name later ones cannot be read.",
         "Clients would be locked out, and a retired CA may be trusted again.",
         "Give the recovery key. To go on without it, add --without-state or --with-former-cas.",
     ),

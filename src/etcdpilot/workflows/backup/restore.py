@@ -50,7 +50,12 @@ from etcdpilot.workflows.backup.losses import (
     way_to_restore,
     with_newer_backups,
 )
-from etcdpilot.workflows.backup.restore_checks import RESTORE, require_newest, wrong_cas_refusal
+from etcdpilot.workflows.backup.restore_checks import (
+    RESTORE,
+    require_newest,
+    unknown_cas_refusal,
+    wrong_cas_refusal,
+)
 from etcdpilot.workflows.backup.restore_plans import (
     RestoreOptions,
     present_floor,
@@ -139,6 +144,7 @@ class SnapshotRestore:
     ) -> Plan:
         """Return the plan with a refusal if the store shows that the cluster would get wrong CAs.
 
+        It is refused too if only a store that cannot be read could show that.
         Its list of copies gets the store's newer data. It gets a warning if the store cannot be
         read, or if another store was named and the cluster's own have newer data. Also note in the
         restore whether a store was missed, and up to which revision the store has the timeline
@@ -146,6 +152,11 @@ class SnapshotRestore:
         """
         assert self.restore is not None
         wanted, root = context.wanted, context.state.root
+        if snapshot.terms.moment or snapshot.name == RECORDED:
+            again = RESTORE.plus("{}", ("--revision", self.restore.source.revision))
+        else:
+            again = RESTORE.plus("{}", snapshot.name)
+        again = again.option("--lost", *self.options.lost)
         # If it is not from the store, a dead one must not prolong the outage.
         is_file = Path(snapshot.name).exists() or split_name(snapshot.name) is not None
         seconds = STORE_SECONDS if is_file else LISTING_SECONDS
@@ -155,7 +166,10 @@ class SnapshotRestore:
                 stored, chains = await chains_in(store, wanted.name, root).judged()
         except (EtcdpilotError, TimeoutError) as error:
             self.restore = replace(self.restore, missed_store=isinstance(error, EtcdpilotError))
-            warning = "The backup store cannot be read. It may have newer backups, or newer CAs."
+            why = error.summary if isinstance(error, EtcdpilotError) else "It does not answer."
+            if refusal := unknown_cas_refusal(context, why, self.options, again):
+                return replace(plan, refusals=(refusal,))
+            warning = "The backup store cannot be read. It may have newer backups."
             return replace(plan, warnings=(*plan.warnings, warning))
         if plan.loss is not None:
             plan = replace(plan, loss=with_newer_backups(plan.loss, NewestData.of(stored, chains)))
@@ -171,11 +185,6 @@ class SnapshotRestore:
             if self.options.store and reach.revision > self.restore.source.revision:
                 warning = f"The cluster's stores have newer data, up to revision {reach.revision}."
                 plan = replace(plan, warnings=(*plan.warnings, warning))
-        if snapshot.terms.moment or snapshot.name == RECORDED:
-            again = RESTORE.plus("{}", ("--revision", self.restore.source.revision))
-        else:
-            again = RESTORE.plus("{}", snapshot.name)
-        again = again.option("--lost", *self.options.lost)
         refusal = wrong_cas_refusal(context, stored, self.options, again)
         return replace(plan, refusals=(refusal,)) if refusal else plan
 

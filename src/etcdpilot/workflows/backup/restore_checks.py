@@ -26,6 +26,7 @@ from etcdpilot.model.moments import LATEST
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.units import time_text
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.export import is_unused_import
 from etcdpilot.state.records import FORMER, KNOWN_STORES, LAST_BACKUP, MACHINES
 from etcdpilot.state.restores import has_switched, last_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
@@ -279,3 +280,26 @@ def wrong_cas_refusal(
     else:
         return None
     return Refusal(what, why, remedy, "BAK-018", facts={"topic": "authorities"})
+
+
+def unknown_cas_refusal(
+    context: ClusterContext, why: str, options: RestoreOptions, again: Command
+) -> Refusal | None:
+    """Return a refusal if the CAs are those of an export, and the store cannot be read.
+
+    After the loss of a site, only the store shows whether they were replaced since that export.
+    """
+    if options.with_former_cas or not context.wanted.issues_certificates:
+        return None
+    if not is_unused_import(context.state):
+        return None
+    return Refusal(
+        "The backup store cannot be read, so the imported CAs may have been replaced since.",
+        f"{why} Retired CAs would be trusted again.",
+        Remedy(
+            "Run this again when it can be read. Or use the imported CAs all the same:",
+            again.plus("--with-former-cas"),
+        ),
+        "BAK-018",
+        facts={"topic": "authorities"},
+    )
