@@ -5,13 +5,14 @@ That command is `restore`, `repair --rebuild` or `kv undo`, with its own questio
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console.advice import repeat_only_options, say, selection
-from etcdpilot.console.groups import SPARES_KUBERNETES, flag, run_in_place
+from etcdpilot.console.groups import OPENED_COPY, SPARES_KUBERNETES, flag, run_in_place
 from etcdpilot.console.habits import ShortName
 from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
@@ -92,6 +93,8 @@ def undo(
             remedy = Remedy("To undo this one:", undo_with(event.name, "--yes"))
             raise Refused(what, remedy=remedy, code=CONFIRMATION_MISSING)
         name = event.name
+        if not data_dir:
+            compare_with_others(copy, event, call, tools_image)
     if data_dir and not copy.startswith("/"):
         copy = copy.partition(":")[2] or copy
 
@@ -108,6 +111,28 @@ def undo(
         if not call.yes and refusal.code in (CONFIRMATION_MISSING, WOULD_LOSE_WRITES):
             refusal.advice = Remedy("To go back without a question:", confirmed)
         raise
+
+
+def compare_with_others(
+    copy: str, event: UndoEvent, call: invocation.Invocation, tools_image: str
+) -> None:
+    """Compare the chosen copy with the others of its event. Raise Refused if they differ.
+
+    The command that goes back then finds the chosen one fetched.
+    """
+    from etcdpilot.console.recovery.backup_stores import Finder
+    from etcdpilot.console.recovery.compared_copies import compared_copy
+    from etcdpilot.files.scratch import scratch_folder
+
+    names = [x.name for x in event.copies if x.kept.member and not x.problem and x.revision != 1]
+    others = [name for name in names if name != copy]
+    if copy not in names or not others:
+        return
+    ctx = click.get_current_context()
+    folder = ctx.with_resource(scratch_folder())
+    finder = Finder(call.file, call.state, None, call.external, tools_image=tools_image)
+    naming = (lambda name: undo_with(name, "--yes")) if call.yes else undo_with
+    ctx.meta[OPENED_COPY] = asyncio.run(compared_copy(finder, copy, others, folder, naming))
 
 
 def going_back_to(

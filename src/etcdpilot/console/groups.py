@@ -8,6 +8,7 @@ import click
 from etcdpilot.console.habits import in_own_words, short_file_hint
 
 SPARES_KUBERNETES = "etcdpilot.spares_kubernetes"  # in `meta`: `undo` has started this `kv undo`
+OPENED_COPY = "etcdpilot.opened-copy"  # in `meta`: the kept copy that `undo` has fetched already
 TYPED = "etcdpilot.typed"  # in `Context.meta`: the words after the name of the command
 FILE_HINT = "etcdpilot.file-hint"  # in `Context.meta`: what to add if those words are incomplete
 

@@ -138,6 +138,29 @@ def test_a_changed_value_is_taken_from_the_backup_and_survivors_that_differ_need
     assert "balance=2000" in cluster.run("kv", "get", "/bank/bob").out
 
 
+def test_an_undo_takes_no_kept_copy_that_the_others_contradict(cluster: Restoring) -> None:
+    def change(copy: str) -> None:
+        database = Path(copy.partition(":")[2]) / "member/snap/db"
+        assert b"balance=1000" in database.read_bytes()
+        database.write_bytes(database.read_bytes().replace(b"balance=1000", b"balance=9000"))
+
+    up(cluster, NEWEST)
+    cluster.run("backup", "save", "empty.db")
+    cluster.run("kv", "put", "/bank/alice", "balance=1000")
+    cluster.run("backup", "save")
+    cluster.run("restore", "latest", "--yes")  # afterwards no WAL has the put
+    cluster.run("restore", "empty.db", "--yes")
+    event = cluster.run("undo", "--list", "-o", "json").document["events"][-1]
+    change(event["copy"])
+
+    refused = cluster.run("undo", event["name"], "--yes", code=3).err
+    assert "/bank/alice" in refused and "balance" not in refused
+    printed = [line.split() for line in refused.splitlines() if line.startswith("      etcdpilot")]
+    assert "/bank/alice" in cluster.run(*printed[0][1:]).out
+    cluster.run(*printed[1][1:])
+    assert "balance=1000" in cluster.run("kv", "get", "/bank/alice").out
+
+
 def test_the_log_of_a_member_that_is_left_out_as_damaged_counts_too(cluster: Restoring) -> None:
     """Its database is useless, but no other log has the last write."""
     up(cluster, NEWEST)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import OPENED_COPY, RenamedOption
 from etcdpilot.console.selecting.cluster_selection import Callback, NoClusterFile, select_cluster
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.invocation import Invocation
@@ -211,6 +211,13 @@ def is_path(word: str) -> bool:
     return word != "latest" and (is_file_name or word.startswith(("/", "./", "../")))
 
 
+def opened_by_undo(name: str) -> BackupInput | None:
+    """Return the snapshot of this kept copy, if `undo` has fetched and compared it."""
+    ctx = click.get_current_context(silent=True)
+    opened: BackupInput | None = ctx.meta.get(OPENED_COPY) if ctx else None
+    return opened if opened is not None and opened.name == name else None
+
+
 @dataclass(frozen=True, slots=True)
 class Finder:
     """Finds a snapshot by its path, its name or `latest`. Reads the cluster file only if it needs
@@ -257,7 +264,9 @@ class Finder:
         from etcdpilot.backups.verification import snapshot_at, snapshot_named
 
         async with AsyncExitStack() as stack:
-            if is_on_member(word):
+            if opened := opened_by_undo(word):
+                found = opened
+            elif is_on_member(word):
                 data = await stack.enter_async_context(self.kept_data(word))
                 found = await stack.enter_async_context(readable(data))
             elif is_path(word):
