@@ -57,7 +57,8 @@ class ChosenKeys:
             case KeyScope.BELOW:
                 return True
             case KeyScope.FOLDER:
-                return b"/" not in rest.lstrip(b"/") and not rest.endswith(b"/")
+                name = rest if self.prefix.endswith(b"/") else rest.removeprefix(b"/")
+                return b"/" not in name
             case KeyScope.KEY:
                 return not rest
 
