@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
-from etcdpilot.model.edits import Rejoin
+from etcdpilot.model.edits import AccessEdit, Rejoin
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
@@ -86,13 +86,21 @@ def assert_whole(site):
 
 
 def test_a_harmful_edit_is_taken_back_and_reaches_no_second_member(site):
-    files = [each.read(SETTINGS) for each in site.hosts]
-    before = processes(site)
+    def files():
+        return [
+            each.output_of(f"stat -c '%U %a' {SETTINGS}; cat {SETTINGS}") for each in site.hosts
+        ]
+
+    def with_taken_port(config):  # no file shows that
+        edits = setting({"listen-metrics-urls": "http://127.0.0.1:22"})(config)
+        return edits + [AccessEdit(target_of(x), SETTINGS, "etcd", "400") for x in config.installed]
+
+    old_files, before = files(), processes(site)
     with pytest.raises(Refused, match="may not start again"):
         correct(site, setting({"election-timeout": "1"}))
     with pytest.raises(ClusterFailed, match="exits after its correction"):
-        correct(site, setting({"listen-metrics-urls": "http://127.0.0.1:22"}))  # no file shows that
-    assert [each.read(SETTINGS) for each in site.hosts] == files
+        correct(site, with_taken_port)
+    assert files() == old_files
     assert sum(old != new for old, new in zip(before, processes(site), strict=True)) == 1
     assert_whole(site)
 

@@ -91,6 +91,16 @@ def test_pki_check_says_that_etcd_itself_needs_a_clean_file(content, said, tmp_p
     assert "TLS-018" not in CliRunner().invoke(main, ["pki", "check", clean]).output
 
 
+@pytest.mark.parametrize(("signer", "code"), [(ROOT, 0), (trustme.CA(), 1)])
+def test_pki_check_takes_a_ca_among_its_files_as_the_one_that_must_accept(signer, code, tmp_path):
+    ca, leaf = tmp_path / "ca.crt", tmp_path / "client.crt"
+    ROOT.cert_pem.write_to_path(ca)
+    signer.issue_cert("localhost").cert_chain_pems[0].write_to_path(leaf)
+    ended = CliRunner().invoke(main, ["pki", "check", str(leaf), str(ca)])
+    assert (ended.exit_code, "TLS-010" in ended.output) == (code, bool(code)), ended.output
+    assert "Not checked" in CliRunner().invoke(main, ["pki", "check", str(leaf)]).output
+
+
 def test_a_missing_file_is_still_an_oserror_for_programs(tmp_path):
     with pytest.raises(FileNotFoundError):
         Tls.from_files(tmp_path / "missing")
