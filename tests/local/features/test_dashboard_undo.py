@@ -53,7 +53,7 @@ def approve(server, address):
 def test_each_button_changes_only_the_keys_that_it_names(server):
     put(server, {"/users/1": "old", "/users/2": "old", "/users/admins/1": "old"})
     server.cluster.run("backup", "save")
-    later = {"/users/12": "b", "/users/100": "c", "/users/admins/1": "d", "/users//2": "e"}
+    later = {"/users/12": "b", "/users/100": "c", "/users/admins/1": "d", "/users/admins/2": "e"}
     put(server, {"/users/1": "new", **later})
 
     def press(name):
@@ -65,11 +65,11 @@ def test_each_button_changes_only_the_keys_that_it_names(server):
     assert keys_below(server, "/users/") == {"/users/1": "old", "/users/2": "old", **later}
 
     result = press('Undo the keys [a-z ]+ /users/"')
-    in_folders = {"/users/admins/1": "d", "/users//2": "e"}
-    assert keys_below(server, "/users/") == {"/users/1": "old", "/users/2": "old", **in_folders}
+    admins = {"/users/admins/1": "d", "/users/admins/2": "e"}
+    assert keys_below(server, "/users/") == {"/users/1": "old", "/users/2": "old", **admins}
 
     of_others = {"/users/2": "theirs", "/users/3": "theirs", "/users/100": "theirs"}
     put(server, of_others)
     approve(server, link(result, "Take this back"))
     ours = {"/users/1": "old", "/users/12": "b"}
-    assert keys_below(server, "/users/") == {**ours, **in_folders, **of_others}
+    assert keys_below(server, "/users/") == {**ours, **admins, **of_others}

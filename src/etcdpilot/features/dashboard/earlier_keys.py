@@ -57,8 +57,7 @@ class ChosenKeys:
             case KeyScope.BELOW:
                 return True
             case KeyScope.FOLDER:
-                name = rest if self.prefix.endswith(b"/") else rest.removeprefix(b"/")
-                return b"/" not in name
+                return b"/" not in rest.lstrip(b"/") and not rest.endswith(b"/")
             case KeyScope.KEY:
                 return not rest
 
