@@ -65,7 +65,8 @@ def test_a_typo_in_a_unit_is_corrected_as_the_guide_prints_it(three_hosts, tmp_p
 
 
 def is_named_for_all_members_without_any_log(site, unit):
-    site.restart_after(f"sed -i s/listen-peer-urls/listen-peer-url/ {unit}")
+    """The mistake is in a value, so it is not certain from the file alone that it stops etcd."""
+    site.restart_after(f"sed -i 's/--listen-peer-urls/--heartbeat-interval 1000 &/' {unit}")
     site.wait_for_failure()
     failing = "/usr/local/sbin/journalctl"
     for host in site.hosts:
@@ -75,9 +76,9 @@ def is_named_for_all_members_without_any_log(site, unit):
     finally:
         for host in site.hosts:
             host.run(f"rm {failing}")
-    typos = [each for each in findings if "listen-peer-url " in each["what"]]
-    assert [each["where"] for each in typos] == ["infra1, infra2 and infra3"]
-    assert {each["severity"] for each in typos} <= {"error", "critical"}
+    mistakes = [each for each in findings if "heartbeat-interval" in each["what"]]
+    assert [each["where"] for each in mistakes] == ["infra1, infra2 and infra3"]
+    assert {each["severity"] for each in mistakes} <= {"error", "critical"}
 
 
 @only_long
