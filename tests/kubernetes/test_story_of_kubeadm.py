@@ -209,7 +209,9 @@ def test_a_backup_is_restored_although_the_command_is_killed(
     refusal = colleague.run("backup", "prune", "--keep-last", "1", "--yes", code=3).stderr
     assert "is outdated" in refusal
     new_id = re.search(r"adopted\.cluster-id\W+to\W+(\w+)", refusal)[1]
-    colleague.write(re.sub(r"cluster-id: \S+", f'cluster-id: "{new_id}"', site.file.read_text()))
+    colleague.write(
+        re.sub(r"cluster-id: [^\s,}]+", f'cluster-id: "{new_id}"', site.file.read_text())
+    )
     assert colleague.has_nothing_to_do()
 
 
