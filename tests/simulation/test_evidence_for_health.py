@@ -108,7 +108,6 @@ def test_a_backup_with_one_changed_byte_cannot_be_restored(begin):
     report = doctor(user)
     assert answer(report, "restore") == "no"
     assert "BAK-011" in [each["rule"] for each in report["findings"]]
-    assert "damaged" in user.type("status").text
     flip_a_byte(file)
     assert answer(doctor(user), "restore") == "yes"
 

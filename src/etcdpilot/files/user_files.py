@@ -191,8 +191,8 @@ def json_mistake(text: str, at: int) -> str:
         return "the file is empty"
     if letter in ("/", "#"):
         return "JSON has no comments; remove it"
-    if letter in ("}", "]") and text[:at].rstrip().endswith(","):
-        return f"remove the comma before {letter}"
+    if letter == "," and (bracket := text[at + 1 :].lstrip()[:1]) in ("}", "]"):
+        return f"remove the comma before {bracket}"
     if letter == "`":
         return "remove the lines with backticks, which belong to Markdown"
     if letter == "'":

@@ -51,6 +51,7 @@ NOT_OF_USERS = (
     "state/lease.py",
     "state/runs.py",
     "state/schedules.py",
+    "state/set_aside.py",
     "state/store.py",
     "state/upkeep.py",
     "workflows/context/cluster_file.py",

@@ -188,7 +188,7 @@ def refused_consumer(events: Sequence[LogEvent], evidence: ClusterEvidence) -> F
         Remedy(
             "Correct the certificate and the CA file that it uses. To check its certificate:",
             Command("pki status"),
-            "If both are right, restart it. If it works, look for another client on its host.",
+            "If both are right, restart that client. If it works, look for another client on its host.",
         ),
         denies=HealthQuestion.CLIENTS,
     )

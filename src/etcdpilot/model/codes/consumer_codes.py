@@ -120,7 +120,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "The TLS handshakes of a consumer fail now",
         "A member keeps logging failed handshakes from the address of a program that uses the cluster.",
         "etcd serves, but that program cannot use it.",
-        "Check its certificate with `etcdpilot pki status`, and the CA file that it trusts. Then restart it.",
+        "Check its certificate with `etcdpilot pki status`, and the CA file that it trusts. Then restart that client.",
     ),
     "AUTH-007": Explanation(
         "A volume has authentication on, but its release has no password",

@@ -26,8 +26,7 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.units import size
-from etcdpilot.state.last_backup import note_damage
-from etcdpilot.state.records import DAMAGED_COPIES, HASHED_BACKUP
+from etcdpilot.state.records import HASHED_BACKUP
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import single_store
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
@@ -46,7 +45,7 @@ DIFFERS = "its size or its SHA-256 is not the one in its manifest"
 
 
 async def with_newest_hashed(backups: Backups, context: ClusterContext, *, deep: bool) -> Backups:
-    """Add the result for the newest backup. Damage is also noted, for `status`.
+    """Add the result for the newest backup.
 
     With `deep`, the file is read whatever its size.
     """
@@ -56,12 +55,6 @@ async def with_newest_hashed(backups: Backups, context: ClusterContext, *, deep:
     place, damage = stem_of(backups.newest.where), dict(backups.damage)
     if check.result is HashResult.DIFFERS:
         damage.setdefault(place, DIFFERS)
-    elif check.result is HashResult.MATCHES and damage.get(place) == DIFFERS:
-        del damage[place]
-    if not IS_DRY_RUN.get():
-        with suppress(EtcdpilotError, OSError):  # a user who may only read still gets the answer
-            if context.state.read(DAMAGED_COPIES).get(place) != damage.get(place):
-                note_damage(context.state, {place: damage.get(place, "")})
     return replace(backups, newest_hash=check, damage=tuple(damage.items()))
 
 
