@@ -65,7 +65,7 @@ async def test_root_gets_a_new_password_and_everything_else_stays(locked_out, re
     assert "passwords/root" in cluster.run("recover", "password", "--yes").out
 
     after = cluster.members()
-    assert [name for name in before if before[name] != after[name]] == ["etcd-2"]
+    assert all(before[name] != after[name] for name in before)  # that ends the old root's watches
     assert (cluster.state / "identity.json").read_text() == identity
     for user in ("root", "web"):
         async with client_of(cluster, user) as client:
@@ -105,6 +105,7 @@ def test_the_quorum_is_given_up_only_on_request(locked_out):
 
     cluster.run("recover", "password", "--allow-interruption", "--yes", code=None)
     cluster.run("member", "replace", "etcd-1", "--yes")
+    assert "restart etcd-0, because that ends the watches" in cluster.run("apply", "--yes").out
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
