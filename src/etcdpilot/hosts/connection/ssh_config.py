@@ -169,7 +169,7 @@ def parsed_by_asyncssh(files: list[Path], host: str, user: str, port: int) -> di
     from asyncssh.config import SSHClientConfig
 
     def loaded(*, final: bool) -> SSHClientConfig:
-        who = (getpass.getuser(), user or (), host, port or ())
+        who = (getpass.getuser(), user or (), host, port or (), (), ())  # no alias, no tunnel
         config = SSHClientConfig.load(None, files, False, False, final, *who)
         assert isinstance(config, SSHClientConfig)
         return config
