@@ -22,6 +22,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.observing.members.voter_keys import ask_members
 from etcdpilot.planning.checks.general_checks import preceded_by
+from etcdpilot.workflows.change.late_comparison import promoted_by
 
 if TYPE_CHECKING:
     from etcdpilot.model.consent import Consent
@@ -44,7 +45,8 @@ async def with_voters_agreeing(
     replaces it next. Otherwise two such voters would block each other's replacement.
     """
     voters = voters_in(plan, affected, evidence)
-    if affected.starting and not voters.answering:  # only the promotion can compare them
+    waits_for_promotion = affected.starting or affected.filled <= promoted_by(plan)
+    if waits_for_promotion and not voters.answering:  # only the promotion can compare them
         return plan, None
 
     # 1. Differences. Without a majority, the plan was refused already.
