@@ -29,7 +29,7 @@ from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
-from etcdpilot.model.state.restore_record import GivenUpCopy
+from etcdpilot.model.state.restore_record import Former, GivenUpCopy
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
@@ -42,6 +42,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, GIVEN_UP, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
+from etcdpilot.state.restores import has_switched, token_hash, unfinished
 from etcdpilot.state.schedules import JobKind, note_place_of_units, own_job
 from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep import only_run
@@ -57,7 +58,6 @@ from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.model.state.restore_record import Former
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 ARCHIVE = "destroyed"  # next to the state directories of other clusters
@@ -302,7 +302,7 @@ async def free_host(
     former: tuple[Former, ...] = ()
     if chosen and chosen.wanted.name == cluster and StateFolder(chosen.state).identity():
         refuse_member(chosen.wanted, host)
-        former = StateFolder(chosen.state).read(FORMER)
+        former = replaced_identities(StateFolder(chosen.state))
     with TemporaryDirectory(prefix="etcdpilot-") as scratch:
         file = Path(scratch) / "cluster.yaml"
         text = {
@@ -314,6 +314,14 @@ async def free_host(
         file.write_text(json.dumps(text))
         root = Path(scratch) / "state"
         return await destroy(file, root, frozenset(), dialog, only_host=host, former=former)
+
+
+def replaced_identities(state: StateFolder) -> tuple[Former, ...]:
+    """Return the identities from before restores, also that which an open one waits to replace."""
+    identity, restore = state.identity(), unfinished(state)
+    if identity is None or restore is None or has_switched(state, restore):
+        return state.read(FORMER)
+    return (*state.read(FORMER), Former(identity.cluster_id, token_hash(identity.token), until=""))
 
 
 def host_settings(path: Path | None) -> dict[str, Any]:
