@@ -45,7 +45,7 @@ from etcdpilot.model.moments import PastMoment
 )
 @flag("--cancel", help="Cancel an interrupted restore or recovery, and start the old members.")
 @LOST
-@flag("--without-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
+@flag("--without-checksum", help="Accept a copied member/snap/db: it has no checksum.")
 @flag("--of-another-cluster", "of_another", help="Accept a snapshot of another cluster.")
 @KEEP_REVISIONS
 @WITHOUT_AUTH
