@@ -16,7 +16,10 @@ def test_status_names_the_command_that_finishes_a_restore(begin, command):
         fault(user, "lose", 0)
         fault(user, "lose", 1)
     assert user.type(command, killed_at="configure").code == KILLED
-    suggested, *others = followable(user, user.type("status"))
+    advised = followable(user, user.type("status"))
+    if command == "restore latest":  # the old data is still in place, so it can be called off too
+        advised.remove(("restore", "--cancel"))
+    suggested, *others = advised
     assert suggested[0] == command.split()[0] and others == [("repair", "--yes")], user.transcript[
         -1
     ]

@@ -39,8 +39,10 @@ def whole_advice(finding: Finding, step: NextStep | None, manager: Manager) -> R
     left = left_to_do(finding, step, manager)
     if step is None or not is_left_to_repair(finding, step, manager):
         return left
-    notes = notes_of(step) if finding.remedy == step.remedy else None
-    return Remedy(left, notes, NEXT_STEP + next_action(step))
+    notes = notes_of(step) if finding.remedy == step.remedy else Remedy()
+    if notes.commands:  # the first command is that of the next step, for every reader
+        return Remedy(left, NEXT_STEP + next_action(step), notes)
+    return Remedy(left, notes or None, NEXT_STEP + next_action(step))
 
 
 def notes_of(step: NextStep) -> Remedy:

@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.findings.member_blocks import block_texts
-from etcdpilot.console.findings.status import next_step_text, notes_text, quorum_text
+from etcdpilot.console.findings.status import in_order, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.members.log_events import side_notes
 from etcdpilot.diagnosing.summary.effects import effect_of, is_cause_unknown
@@ -73,7 +73,7 @@ def diagnosis_text(diagnosis: Diagnosis, *, details: bool = False) -> str:
     else:
         paragraphs += (answers_text(health), *full_paragraphs(diagnosis, details=details))
     if step := diagnosis.next_step:
-        paragraphs += (notes_text(step), next_step_text(step))
+        paragraphs += in_order(step, notes_text(step), next_step_text(step))
     if not diagnosis.is_bad:
         paragraphs.append(shown("If a client still fails, look up its error: " + LOOK_UP))
     return "\n\n".join(filter(None, paragraphs))

@@ -108,10 +108,14 @@ def findings_text(status: Status) -> str:
         wrapped("  ", clean(first.why)) if first.why else "",
         wrapped("  To do: ", Remedy(own)) if own else "",
         *map(headline, urgent[:MOST_FINDINGS]),
-        notes_text(step) if step else "",
-        next_step_text(step) if step else "",
+        *(in_order(step, notes_text(step), next_step_text(step)) if step else ()),
     ]
     return "\n".join(filter(None, lines)) + (MORE if others else "")
+
+
+def in_order(step: NextStep, notes: str, text: str) -> tuple[str, str]:
+    """Put the notes before the text of a step, unless they have commands of their own."""
+    return (text, notes) if notes_of(step).commands else (notes, text)
 
 
 def next_step_text(step: NextStep) -> str:

@@ -333,7 +333,7 @@ class OwnMoves:
         if restore.verb not in RECOVERIES and restore.replaced is not None:
             has_gone_on = later and self.inputs.wanted.abilities.has_shell  # no volume was read
             if can_be_cancelled(restore) or not has_gone_on:
-                return question_about_restore(cause, restore, command)
+                return question_about_restore(cause, restore, command, lost)
         elif not later:
             return Repair.by(cause, command, "Finish what was interrupted")
         newest = max(later, key=lambda each: each.revision or 0)
@@ -452,10 +452,17 @@ class OwnMoves:
             yield ManualTask(cause, unless_circular(cause.remedy))
 
 
-def question_about_restore(cause: Finding, restore: Restore, finishing: Command) -> Question:
-    """Ask whether an interrupted restore is wanted. The way back to the old data comes first."""
+def question_about_restore(
+    cause: Finding, restore: Restore, finishing: Command, lost: tuple[str, ...]
+) -> Question:
+    """Ask whether an interrupted restore is wanted. The way back to the old data comes first.
+
+    That way needs the hosts that are `lost` since. Then `undo` can go back after the restore.
+    """
     finish = Repair.by(cause, finishing, "To finish it", loses=LOSSES["restore"])
-    answers = (ManualTask(cause, way_to_cancel(restore)), replace(finish, options=(ACCEPT_LOSS,)))
+    answers: tuple[ManualTask | Repair, ...] = (replace(finish, options=(ACCEPT_LOSS,)),)
+    if set(lost) <= set(restore.lost):
+        answers = (ManualTask(cause, way_to_cancel(restore)), *answers)
     name = label_of(restore.source.name)
     text = f"The restore from {name} was interrupted. Shall it replace the cluster's data?"
     return Question(cause, Topic.DATA_LOSS, text, answers)
