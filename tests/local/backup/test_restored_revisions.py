@@ -73,7 +73,7 @@ def test_each_restore_goes_above_the_one_before(cluster: Restoring, etcd: Etcd) 
         found = cluster.run_with_client(lambda c: c.maintenance.hash_of_keys(hashed.revision))
         assert (found.hash, found.compact_revision) == (hashed.hash, hashed.compact_revision)
     cluster.run("backup", "verify", str(saved(cluster, "last.db")))
-    seen = restores_above(cluster, seen, "old.db")
+    seen = restores_above(cluster, seen, "old.db", "--without-auth")  # `fill` has enabled it
     cluster.kill("etcd-0")
     shutil.rmtree(cluster.state / "members" / "etcd-0" / "data")
     restores_above(cluster, seen, "old.db")

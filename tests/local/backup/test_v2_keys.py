@@ -184,6 +184,7 @@ def test_hidden_keys_alone_stop_the_upgrade_even_if_the_api_is_off(cluster: Clus
         ask_v2(url_of(cluster), "DELETE", f"/keys/{key}?recursive=true")
     assert "still has 1 key" in upgrade(cluster, code=3)
     cluster.file.write_text(set_option(cluster.file.read_text(), "enable-v2", "false"))
+    cluster.run("apply", "--yes")
     assert "hidden keys" in upgrade(cluster, code=6)
     assert "3.6" not in cluster.file.read_text().replace(str(cluster.path), "")
 

@@ -8,6 +8,7 @@ import pty
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -190,8 +191,15 @@ def test_two_names_in_one_folder_live_side_by_side(folder: Folder):
     assert folder.run("status", env={"ETCDPILOT_FILE": ".etcdpilot/two/cluster.yaml"}).code == 0
 
 
-def test_an_unprivileged_user_builds_and_uses_a_cluster(tmp_path: Path):
-    here = as_nobody(tmp_path)
+@pytest.fixture
+def open_path():
+    """A directory that other users can reach. Each start of pytest makes its own ones private."""
+    with tempfile.TemporaryDirectory(prefix="etcdpilot-nobody-") as path:
+        yield Path(path)
+
+
+def test_an_unprivileged_user_builds_and_uses_a_cluster(open_path: Path):
+    here = as_nobody(open_path)
     try:
         here.run("up", "--etcd", etcd_of_wheel())
         here.run("health")
@@ -202,16 +210,16 @@ def test_an_unprivileged_user_builds_and_uses_a_cluster(tmp_path: Path):
         here.close()
 
 
-def test_a_folder_that_may_not_be_written_is_named_to_an_unprivileged_user(tmp_path: Path):
-    here = as_nobody(tmp_path)
-    tmp_path.chmod(0o555)
+def test_a_folder_that_may_not_be_written_is_named_to_an_unprivileged_user(open_path: Path):
+    here = as_nobody(open_path)
+    open_path.chmod(0o555)
     try:
         refused = here.run("up", "--etcd", etcd_of_wheel(), code=2)
         assert "Permission denied" in refused.err and "--dir" in refused.err
         closed = here.run("up", "--etcd", etcd_of_wheel(), "--dir", "/root/x", code=2)
         assert "Permission denied" in closed.err
     finally:
-        tmp_path.chmod(0o755)
+        open_path.chmod(0o755)
 
 
 class AsNobody(Folder):
@@ -235,8 +243,6 @@ def as_nobody(path: Path) -> Folder:
         pytest.skip("setpriv is not there: install util-linux")
     if os.geteuid() == 0:
         os.chown(path, NOBODY, NOBODY)
-        for parent in [path, *path.parents][:-1]:
-            parent.chmod(parent.stat().st_mode | 0o011)
     places = [
         str(Path(etcdpilot.__file__).parent.parent),
         *(place for place in sys.path if "site-packages" in place),

@@ -114,9 +114,7 @@ def test_other_commands_go_on_with_authentication(cluster: Cluster) -> None:
         cluster.run("member", "remove", "etcd-1", "--yes")
         cluster.run("pki", "rotate-ca", "--yes", "--allow-client-lockout")
     cluster.run("restore", "latest", "--yes")
-    # A login has proved the password of web. Nothing proves that shop has lost its former one.
-    applied = cluster.run("apply", "--yes").out
-    assert "change the user web" not in applied and "change the user shop" in applied
+    assert "Nothing to do" in cluster.run("apply", "--yes").out, "the restore has set all logins"
     cluster.assert_healthy_and_unchanged("etcd-0")
 
 

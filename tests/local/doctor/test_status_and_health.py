@@ -100,7 +100,9 @@ def has_shape(found: dict[str, Any], shape: dict[str, Any], nullable: tuple[str,
 
 def test_the_document_has_every_field_with_its_type(folder: Folder):
     document = status(folder)
-    assert list(document) == ["cluster", "members", "worst", "next_step", "running_change"]
+    fields = ["cluster", "members", "worst", "next_step", "running_change"]
+    assert list(document) == [*fields, "has_unchecked_consumers"]
+    assert document["has_unchecked_consumers"] is False
     assert document["next_step"] is None
     assert document["worst"] is None
     has_shape(document["cluster"], CLUSTER)

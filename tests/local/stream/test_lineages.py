@@ -90,7 +90,7 @@ def test_an_outdated_clone_saves_with_a_warning_and_deletes_nothing(cluster):
     cluster.run("kv", "put", "/a", "new")
     warning = cluster.run("backup", "save", "--scheduled").err
     cluster.edit("last: 1", "last: 50")
-    assert "former keys" in warning
+    assert "Its settings for backups may be former ones" in warning
     assert before.items() < stored(cluster).items()
 
 
