@@ -142,7 +142,7 @@ async def is_paused_by_us(program: str, context: StepContext) -> bool:
 
 
 def hosts_of(program: str, context: StepContext) -> list[ConsumerSpec]:
-    return [each for each in context.wanted.consumers if each.name == program]
+    return [each for each in context.wanted.known_consumers if each.name == program]
 
 
 async def why_not_running(consumer: ConsumerSpec, host: ConsumerHost, since: int = 0) -> str:

@@ -402,6 +402,7 @@ class ClusterSpec:
     state: SharedStateSpec | None = None  # None: it is in the state directory, or in a Secret
     file: FileText | None = field(default=None, compare=False, repr=False)
     watch_seconds: float | None = None  # `etcd.watch-after-change`; None: the default
+    pending_consumers: tuple[ConsumerSpec, ...] = ()  # listed in the file, but not applied yet
 
     def __post_init__(self) -> None:
         if not self.members:
@@ -410,6 +411,11 @@ class ClusterSpec:
         require_unique(
             "peer URL", (url for member in self.members for url in member.advertise_peer_urls)
         )
+
+    @property
+    def known_consumers(self) -> tuple[ConsumerSpec, ...]:
+        """Return the consumers that a change must spare, also those that it does not update."""
+        return (*self.consumers, *self.pending_consumers)
 
     @property
     def abilities(self) -> Abilities:

@@ -23,7 +23,7 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
     ends with the cluster, or when a backup replaces its data.
     """
     steps = tuple(step for step in steps if Trait.SWITCHES_FAILOVER not in step.traits)
-    programs = {consumer.name: consumer for consumer in inputs.wanted.consumers}
+    programs = {consumer.name: consumer for consumer in inputs.wanted.known_consumers}
     pausing = tuple(name for name, consumer in programs.items() if consumer.pauses)
     paused = tuple(name for name in programs if is_paused_by_us(name, inputs))
     before = after = inputs.observed.membership

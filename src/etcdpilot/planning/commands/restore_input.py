@@ -85,10 +85,10 @@ def client_programs(wanted: ClusterSpec, in_snapshot: Programs) -> Programs:
     The latter may have begun to use the cluster after the backup.
     """
     patroni_hosts = [
-        client.host for client in wanted.consumers if client.program is Program.PATRONI
+        client.host for client in wanted.known_consumers if client.program is Program.PATRONI
     ]
     api_server_hosts = [
-        client.host for client in wanted.consumers if client.program is Program.KUBE_APISERVER
+        client.host for client in wanted.known_consumers if client.program is Program.KUBE_APISERVER
     ]
     scopes = in_snapshot.patroni
     if patroni_hosts and not scopes:

@@ -102,8 +102,8 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
     """
     on_disk = read_text(path)
     before = change.basis or on_disk
-    wanted, warnings = cluster_file.interpret(before, path)
-    basis = await without_other_edits(wanted, state, change)
+    written, warnings = cluster_file.interpret(before, path)
+    wanted, basis = written, await without_other_edits(written, state, change)
     if basis is not None:
         wanted = basis.wanted
         before = wanted.file.text if wanted.file else before
@@ -122,6 +122,10 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
         async with outdated_first(wanted, FileText(str(path), on_disk), state, change.waived):
             text = await change.edit(CurrentFile(path, before, wanted, state))
         wanted, warnings = cluster_file.interpret(text, path)
+    if basis is not None and basis.left:
+        from etcdpilot.workflows.change.pending_edits import with_written_consumers
+
+        wanted = with_written_consumers(wanted, written)
     if wanted.pods is not None:
         from etcdpilot.workflows.context.resources import require_consent_of_resource
 

@@ -121,6 +121,22 @@ async def basis_for_resource(
     return await basis_for(change, written, state, AppliedFile(made, "", settings_of(text)))
 
 
+def with_written_consumers(wanted: ClusterSpec, written: ClusterSpec) -> ClusterSpec:
+    """Take from the `written` cluster how to reach, check, reload and pause each consumer.
+
+    One that only the cluster file lists gets no files, but its failover is paused too.
+    """
+    listed = {(each.title, each.program): each for each in written.consumers}
+    consumers = []
+    for applied in wanted.consumers:
+        now = listed.pop((applied.title, applied.program), applied)
+        reached = replace(applied, ssh=now.ssh, unit=now.unit, check=now.check)
+        consumers.append(
+            replace(reached, reload=now.reload, restart=now.restart, pauses=now.pauses)
+        )
+    return replace(wanted, consumers=tuple(consumers), pending_consumers=tuple(listed.values()))
+
+
 async def newest_applied(written: ClusterSpec, state: StateFolder) -> AppliedFile | None:
     """Ask the hosts which cluster file was applied last.
 

@@ -24,6 +24,8 @@ OF_MACHINE = (
     r"\.(host|address|interface|zone|retire|[a-z]+-port|[a-z-]+-urls|extra-names|ssh|paths"
     r"|tls-files)\b"
 )
+# An entry without a name is one key, and is called like its program.
+CONSUMER = re.compile(r'consumers\[(?:\{.*"program": "(?P<program>[^"]*)"|(?P<name>[^]]*))')
 OF_ISSUING = re.compile(
     r"tls\.(key|authority-(key|name|passphrase)|authorities|lifetime|subject|signer)(\.|$)"
 )
@@ -104,6 +106,28 @@ async def every_edit(pending: PendingEdits) -> Collection[SettingChange]:
 async def edits_of_issuing(pending: PendingEdits) -> Collection[SettingChange]:
     """Select the edits of how certificates are issued, such as their key type and their signer."""
     return pending.matching(OF_ISSUING)
+
+
+async def edits_of_rotation(pending: PendingEdits) -> Collection[SettingChange]:
+    """Select the edits of issuing and of `consumers`: one that is left out would be locked out."""
+    return (*pending.matching(OF_ISSUING), *pending.matching(r"consumers\b"))
+
+
+async def new_consumers(pending: PendingEdits) -> Collection[SettingChange]:
+    """Select the edits of the consumers that are new, or that have a new host."""
+    applied = {each.title for each in pending.applied.consumers}
+    names = {each.name for each in pending.written.consumers if each.title not in applied}
+    entries = ((edit, CONSUMER.match(edit.key)) for edit in pending.edits)
+    return [edit for edit, entry in entries if entry and names & set(entry.groups())]
+
+
+def with_new_consumers(purpose: Purpose) -> Purpose:
+    """Also select new consumers, for a change that takes endpoints away from clients."""
+
+    async def select(pending: PendingEdits) -> Collection[SettingChange]:
+        return (*await purpose(pending), *await new_consumers(pending))
+
+    return select
 
 
 async def edits_of_backups(pending: PendingEdits) -> Collection[SettingChange]:

@@ -28,7 +28,7 @@ from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
-from etcdpilot.workflows.change.purposes import machine_of, new_member
+from etcdpilot.workflows.change.purposes import machine_of, new_member, with_new_consumers
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -141,7 +141,7 @@ def remove(name: str) -> Change:
         planner(partial(external_members.leave, name=name)),
         edit,
         waived=frozenset({ABSENT}),
-        applies=new_member(name),  # to take it out of the file again
+        applies=with_new_consumers(new_member(name)),  # a new member leaves the file again
     )
 
 
@@ -188,7 +188,8 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
 
     plan = planner(partial(external_members.substitute, name=name, host=host))
     command = f"member replace {name}"
-    return Change(command, plan, edit, record=record, waived=waived, applies=machine_of(name))
+    applies = with_new_consumers(machine_of(name))
+    return Change(command, plan, edit, record=record, waived=waived, applies=applies)
 
 
 def assume_replacement(name: str, old: str, file: CurrentFile) -> None:
@@ -313,7 +314,7 @@ def move(name: str, place: str) -> Change:
         refusals = unreachable_refusals(frozenset({name}), inputs.observed)
         return dataclasses.replace(planned, refusals=tuple(refusals))
 
-    return Change(f"member update {name}", plan, edit, applies=machine_of(name))
+    return Change(f"member update {name}", plan, edit, applies=with_new_consumers(machine_of(name)))
 
 
 DEFAULT_PEER_PORT = 2380

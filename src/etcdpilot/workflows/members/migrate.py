@@ -21,7 +21,7 @@ from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.planning.converge.consumer_needs import no_restart_refusal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile
-from etcdpilot.workflows.change.purposes import new_members_on
+from etcdpilot.workflows.change.purposes import new_members_on, with_new_consumers
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import former_machines
 
@@ -58,7 +58,8 @@ def migration(to: Sequence[str], wait_for_clients: Callable[[], Awaitable[None]]
             await wait_for_clients()
         return Change(COMMAND, edit=remove_old)
 
-    return Change(COMMAND, edit=add_new, then=leave, applies=new_members_on(kept))
+    applies = with_new_consumers(new_members_on(kept))
+    return Change(COMMAND, edit=add_new, then=leave, applies=applies)
 
 
 def leaves_kubeadm(wanted: ClusterSpec, root: Path, to: Sequence[str]) -> bool:

@@ -24,7 +24,7 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
-from etcdpilot.workflows.change.purposes import edits_of_issuing
+from etcdpilot.workflows.change.purposes import edits_of_rotation
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.pki.deliveries import RESTART, back_up_clients, delivery_steps
 
@@ -92,7 +92,7 @@ class CaRotation:
             record=record,
             goal=Goal.KEEP_HEALTHY,
             then=then,
-            applies=edits_of_issuing,
+            applies=edits_of_rotation,
         )
 
     async def plan_up_to(self, context: ClusterContext, phase: RotationPhase) -> Plan:

@@ -24,7 +24,7 @@ from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.change.purposes import PendingEdits, edits_of_issuing
+from etcdpilot.workflows.change.purposes import PendingEdits, edits_of_issuing, edits_of_rotation
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.machines import machines_in
@@ -113,10 +113,10 @@ def rescue(*, new_authority: bool) -> Change:
 
 
 async def edits_of_rescue(pending: PendingEdits) -> Collection[SettingChange]:
-    """Select how certificates are issued, and the new hosts of members that have lost theirs."""
+    """Select the edits of a rotation, and the new hosts of members that have lost theirs."""
     from etcdpilot.workflows.change.restore_edits import RestoreEdits
 
-    return (*await edits_of_issuing(pending), *await RestoreEdits(lost=()).new_hosts(pending))
+    return (*await edits_of_rotation(pending), *await RestoreEdits(lost=()).new_hosts(pending))
 
 
 async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
