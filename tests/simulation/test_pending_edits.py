@@ -10,7 +10,7 @@ from lab.generators.simulate.fatal_changes import WITHIN_THE_WATCH, set_lifetime
 from lab.generators.simulate.second_machine import clone_of, put_in_place
 from lab.generators.simulate.variants import HOSTS, NEW, OLD, OLD_PATCHED
 from lab.generators.simulate.world.machine import FATAL_OPTION
-from lab.support.extent import long_case
+from lab.support.extent import long_case, only_long
 from tests.simulation.story_steps import must, wait
 
 UPKEEP = "upkeep run --only certificates"
@@ -247,6 +247,18 @@ def test_data_that_does_not_fit_gets_a_higher_quota_after_the_question(
     must(user, "apply")
     assert set(running(user, QUOTA).values()) == {str(pending.get(QUOTA, 1 << 20))}
     assert set(running(user).values()) == {"200"}
+
+
+@only_long
+def test_a_member_with_a_quota_of_its_own_gets_the_higher_one_too(begin):
+    user = begin()
+    with_small_quota(user)
+    with user.site.editing() as document:
+        small = int(document["etcd"]["options"][QUOTA])
+        document["members"][0]["options"] = {QUOTA: small + 1}
+    must(user, "apply")
+    must(user, "restore latest")
+    assert set(running(user, QUOTA).values()) == {str(1 << 20)}
 
 
 def test_a_dry_run_shows_the_higher_quota_and_leaves_the_cluster_file(begin):

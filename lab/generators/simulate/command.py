@@ -127,7 +127,7 @@ def command(options):
     draw = draw_learner if options.learner else draw
     draw = draw_regret if options.regret else draw
     draw = partial(draw_protected, draw) if options.protected else draw
-    draw = draw if options.settled or options.regret else partial(draw_unsettled, draw)
+    draw = draw if options.settled else partial(draw_unsettled, draw)
     draw = operated.draw if options.operator else draw
     if options.runs == 1:
         text, ending = shrunk_story(draw, options.seed, shrinks=options.shrink > 0)

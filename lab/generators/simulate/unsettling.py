@@ -10,6 +10,7 @@ from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REP
 from lab.generators.simulate.copy_faults import ALL_DRAFTS
 from lab.generators.simulate.drawing import EDITS, PICKS, Action
 from lab.generators.simulate.world.probes import PROBES
+from lab.support.regret.judge import VERBS
 
 COMMANDS = (*CHANGING, *EDITS, *LOOKING, *MAINTAINING, *REPAIRING)
 WITH_EDIT, WITH_FAILED_PROBE = 0.3, 0.25
@@ -24,6 +25,11 @@ def unsettled(sequence, seed):
         first_edit = len(names)
     actions = []
     for place, action in enumerate(sequence.actions):
+        if action.name.partition(" ")[0] in VERBS:  # its judge expects that the way back works
+            if chance.random() < WITH_EDIT:
+                actions.append(Action(chance.choice(ALL_DRAFTS), chance.randrange(PICKS)))
+            actions.append(action)
+            continue
         if action.name not in COMMANDS or action.outdated:
             actions.append(action)
             continue

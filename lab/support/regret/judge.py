@@ -88,8 +88,11 @@ def printed_commands(text: str) -> list[Words]:
 
 
 def ways_back(text: str) -> list[dict[str, Words]]:
-    """Find each `undo`. With an option, it brings back only the missing keys."""
-    undoing = (each for each in printed_commands(text) if each[0] == "undo")
+    """Find each `undo NAME`. With an option, it brings back only the missing keys.
+
+    Without a name, it is advice for a restore that is still open.
+    """
+    undoing = (each for each in printed_commands(text) if re.match(r"undo \w", " ".join(each)))
     return [
         {"keys": (*each, "--only-missing"), "restore": each}
         for each in undoing
