@@ -87,7 +87,8 @@ async def waits_for_answers(
             finder.ask(silent)
             if finder.has_news():
                 lasting = [name for name in silent if name in finder.lasting]
-                if not is_wait_hopeless(lasting, silent, context):
+                is_hopeless = is_wait_hopeless(lasting, silent, context)
+                if not (is_hopeless or await needs_damaged(names, finder.damaged, context)):
                     known_since = None
                 elif not known_since:
                     known_since = now
@@ -232,6 +233,14 @@ def is_wait_hopeless(lasting: list[str], silent: list[str], context: StepContext
     """
     voters = len(context.wanted.members)
     return len(lasting) == len(silent) or not Quorum(voters, voters - len(lasting)).holds
+
+
+async def needs_damaged(names: tuple[str, ...], damaged: set[str], context: StepContext) -> bool:
+    """Tell whether the members that start or listen have no quorum without the `damaged` ones."""
+    if not damaged:
+        return False
+    present = {*names, *await context.connection.listening()}
+    return not Quorum(len(present), len(present - damaged)).holds
 
 
 def waiting_for(

@@ -54,6 +54,7 @@ def test_a_failed_probe_is_named_and_hides_no_damage(cluster: Restoring) -> None
     said = " ".join((without_both.out + without_both.err).split())
     assert "The data of etcd-1 could not be read" in said
     assert "start etcd-1" in said and "--rebuild" in said, "its start has shown the damage"
+    assert "etcd-0, etcd-1 did not start" not in said, "only etcd-1 has failed"
 
     cluster.run("repair", "--yes", "--rebuild")
     require_healthy(cluster)
