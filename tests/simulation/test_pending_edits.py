@@ -1,5 +1,7 @@
 """Only `apply` applies the pending edits of a cluster file. Other commands take their purpose."""
 
+import re
+
 import pytest
 
 from etcdpilot.pki.certificate_parser import read_certificate
@@ -214,6 +216,16 @@ def test_a_restore_shows_and_takes_a_higher_quota_only_if_the_backup_needs_it(
     assert ("This applies edits" in said) == (restored != before)
     assert running(user, "quota-backend-bytes") == {"etcd-0": str(restored)}
     assert running(user) == {"etcd-0": None}
+
+
+def test_missing_keys_come_back_while_an_edit_that_turns_tls_off_is_pending(begin):
+    user = begin()
+    must(user, "kv put /late 1")
+    with user.site.editing() as document:
+        document["tls"] = {"mode": "off"}
+    way_back = re.search(r"etcdpilot (undo \w+)", must(user, "restore latest"))[1]
+    must(user, f"{way_back} --only-missing --yes")
+    assert b"/late" in user.world.leader.store.keys
 
 
 def with_small_quota(user, **pending):

@@ -424,9 +424,11 @@ async def logged_in(
     cluster: SelectedCluster, external: ExternalCluster
 ) -> AsyncIterator[ClusterContext]:
     """Open a managed cluster as --user. Unlike `opened`, leave out the warnings about its file."""
+    from etcdpilot.workflows.change.running_cluster import as_it_serves
     from etcdpilot.workflows.context.cluster_context import open_cluster
 
-    async with open_cluster(cluster.wanted, cluster.state) as context, naming_old_state(context):
+    wanted = as_it_serves(cluster.wanted, cluster.state)
+    async with open_cluster(wanted, cluster.state) as context, naming_old_state(context):
         external.log_in(context.connection)
         yield context
 
