@@ -59,7 +59,9 @@ class Machine:
             (folder / name).symlink_to(shutil.which(name))
         self.configure("ttl: 30")
         self.context: Any = SimpleNamespace(
-            wanted=SimpleNamespace(consumers=(replace(PATRONI, certificates=f"{folder}/tls"),)),
+            wanted=SimpleNamespace(
+                known_consumers=(replace(PATRONI, certificates=f"{folder}/tls"),)
+            ),
             state=writing(folder / "state"),
             clock=SystemClock(),
             recorded=RECORDED,
@@ -110,9 +112,9 @@ def test_the_pause_stays_while_a_patroni_has_not_come_back_from_its_restart(
     machine: Machine,
 ) -> None:
     machine.pause()
-    (working,) = machine.context.wanted.consumers
+    (working,) = machine.context.wanted.known_consumers
     away = replace(working, certificates=f"{machine.folder}/away", check="false")
-    machine.context.wanted.consumers = (working, away)
+    machine.context.wanted.known_consumers = (working, away)
     Path(away.certificates).mkdir()
     Path(away.waiting).write_text(RESTART_NEEDED)
     with pytest.raises(HostFailed, match="stays paused"):
