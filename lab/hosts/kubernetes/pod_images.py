@@ -205,7 +205,7 @@ def _in_image(path: Path | str) -> str:
 
 
 def _python() -> dict[str, Path]:
-    library = Path(sysconfig.get_path("stdlib"))
+    library = Path(sysconfig.get_path("stdlib")).resolve()  # where `_interpreter` looks for it
     used = {
         str(each): each
         for folder in library.iterdir()
