@@ -101,7 +101,7 @@ def _allow_login(root: Path, folder: Path) -> None:
 def _add_programs(root: Path, releases: Iterable[Path]) -> None:
     source = ROOT / "src"
     run([sys.executable, "-m", "compileall", "-q", str(source)], timeout=600)
-    library = Path(sys.base_prefix, "lib")
+    library = Path(sys.base_prefix, "lib").resolve()
     libraries = {*library.glob("*python3*"), *library.glob("lib*.so*")}  # conda has its own OpenSSL
     python = [Path(sys.executable).resolve(), *libraries]
     for path in (*python, Path(sys.prefix), source, *releases):

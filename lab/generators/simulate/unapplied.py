@@ -4,6 +4,7 @@ access away.
 An edit is pending until the user has begun to apply it, or was advised to make it.
 """
 
+from itertools import pairwise
 from typing import NamedTuple
 
 from etcdpilot.model.errors import EtcdpilotError
@@ -84,7 +85,8 @@ def is_purpose(user, name, words, subject):
         return False
     hosts = {each["name"]: each["host"] for each in user.members}
     if name in RESTORES:  # lost members stay out, and new ones take their places
-        return any(not each.is_reachable for each in user.world.machines.values())
+        is_any_gone = any(not each.is_reachable for each in user.world.machines.values())
+        return is_any_gone or ("--lost", member) in pairwise(words)
     if name == "migrate":  # members join on the named hosts, and all others leave
         return member not in hosts or hosts[member] in words
     return member in words

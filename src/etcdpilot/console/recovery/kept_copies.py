@@ -28,6 +28,7 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.units import size, time_text
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.state.directory import StateFolder, state_home
+from etcdpilot.workflows.change.running_cluster import as_it_serves
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import (
     LOGIN_SECONDS,
@@ -66,7 +67,8 @@ async def selected_sites(
             raise SpecError(what)
         yield [directory_site(data_dir, wal_dir)], None
     elif not isinstance(cluster := call.choose_cluster(), ExternalCluster):
-        async with open_cluster(cluster.wanted, cluster.state) as context:
+        wanted = as_it_serves(cluster.wanted, cluster.state)  # a copy is known by its peer URLs
+        async with open_cluster(wanted, cluster.state) as context:
             context.hosts.login_seconds = login_seconds
             yield await sites_of(context), context.state
     else:

@@ -158,7 +158,9 @@ class StoredHistory:
             make_private_directory(self.path.parent, "The directory with the dashboard's history")
             self.path.touch(0o600)
         address = f"{self.path.absolute().as_uri()}?mode=rw"
-        with closing(sqlite3.connect(address, timeout=BUSY_SECONDS, isolation_level=None, uri=True)) as db:
+        with closing(
+            sqlite3.connect(address, timeout=BUSY_SECONDS, isolation_level=None, uri=True)
+        ) as db:
             if format_of(db) == 1:
                 with transaction(db):
                     if format_of(db) == 1:  # another dashboard may have been faster
