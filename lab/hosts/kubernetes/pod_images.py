@@ -46,6 +46,7 @@ _SHELL_TOOLS = (
     *("stat", "dd", "cksum", "cut", "du", "df", "cp", "mv", "rm", "sync"),
 )
 _TRUSTED_CAS = "/etc/ssl/certs/ca-certificates.crt"
+_LIBRARY_CACHE = "/etc/ld.so.cache"  # finds the libraries of a compiler outside of /usr/lib
 _USERS = b"root:x:0:0::/root:/sbin/nologin\nnonroot:x:65532:65532::/home/nonroot:/sbin/nologin\n"
 
 
@@ -126,6 +127,7 @@ def of_etcdpilot() -> PodImage:
     ]
     libraries = _libraries([_interpreter(), *programs, *_shell().values()])
     files = {_in_image(name): path for name, path in (python | libraries).items()}
+    files[_LIBRARY_CACHE] = Path(_LIBRARY_CACHE)
     system = PackedLayer(
         {**files, **_shell(), _TRUSTED_CAS: Path(_TRUSTED_CAS), "etc/passwd": _USERS}
     )
