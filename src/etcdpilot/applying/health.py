@@ -119,7 +119,7 @@ async def renewal_proofs(
         ]
         return (
             *failed,
-            Proof(ProofOf.LEASE, "the members", False, why_failed(error), checked=False),
+            Proof(ProofOf.RENEWAL, "the members", False, why_failed(error), checked=False),
         )
 
     async def renew(member: CoreClient, seconds: float) -> None:

@@ -66,6 +66,10 @@ class Platform(ABC):
         """Name the place that `host.data` describes, so that a person can find it."""
         return self.data_place(member)
 
+    def option_patch(self, option: str, value: str) -> Command | None:
+        """The command that sets an option of etcd, if the settings are in no cluster file."""
+        return None
+
     def state_place(self) -> str:
         """Name where the platform keeps the only state. Return "" if the users keep it."""
         return ""

@@ -18,6 +18,7 @@ from etcdpilot.model.spec.pods import (
     object_name,
     pod_name,
 )
+from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -56,6 +57,13 @@ class MemberPods(Platform):
 
     def observed_data_place(self, member: MemberSpec, host: HostObservation) -> str:
         return f"pvc/{host.pod.claim}" if host.pod else self.data_place(member)
+
+    def option_patch(self, option: str, value: str) -> Command | None:
+        if not self.wanted.is_from_resource:
+            return None
+        place = pods.pods_of(self.wanted)
+        name = ResourceName(place.namespace, self.wanted.name, place.context)
+        return name.patch({"etcd": {"options": {option: value}}})
 
     def state_place(self) -> str:
         return f"the Secret {self.wanted.name}-state"

@@ -11,7 +11,7 @@ class ProofOf(StrEnum):
 
     SAME_DATA = "same data on all members that answer"
     READ = "a read"
-    LEASE = "a lease renewal"
+    RENEWAL = "a lease renewal"
     LOG_IN = "log in to the host"
 
 

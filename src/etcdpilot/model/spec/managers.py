@@ -68,6 +68,7 @@ class Manager:
     unit: str = "etcd"
     stopped_by: ClassVar[Advice] = ""  # why it may stop etcd and start it again, without a command
     is_outside_systemd: ClassVar[bool] = False  # neither a unit nor the kubelet applies changes
+    has_shell: ClassVar[bool] = True  # our scripts can run beside its etcd
 
     @property
     def name(self) -> str:

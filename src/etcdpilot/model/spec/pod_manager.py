@@ -2,6 +2,7 @@
 systemctl."""
 
 from dataclasses import replace
+from typing import ClassVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, ShellSyntax, Word, instruct
@@ -80,6 +81,7 @@ class InPods(Manager):
     obstacle: str = ""  # why `repair` leaves the volumes alone
     has_claims: bool = True
     is_since_11: bool = False  # the release of Bitnami's chart
+    has_shell: ClassVar[bool] = False
 
     @property
     def can_learn(self) -> bool:

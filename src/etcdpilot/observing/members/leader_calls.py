@@ -81,14 +81,14 @@ async def try_leader_call(
     seconds = scaled(DECIDING_SECONDS)
     try:
         if await is_answered(request(member, scaled(FIRST_SECONDS))):
-            return Proof(ProofOf.LEASE, name, True)
+            return Proof(ProofOf.RENEWAL, name, True)
         await read_a_key(member, seconds)
         if await is_answered(request(member, seconds)):
-            return Proof(ProofOf.LEASE, name, True)
+            return Proof(ProofOf.RENEWAL, name, True)
         await asyncio.gather(read_a_key(member, seconds), request(leader, seconds))
     except ClusterFailed as error:
-        return Proof(ProofOf.LEASE, name, False, error.what.removesuffix("."), checked=False)
-    return Proof(ProofOf.LEASE, name, False, f"no answer within {seconds:g} s")
+        return Proof(ProofOf.RENEWAL, name, False, error.what.removesuffix("."), checked=False)
+    return Proof(ProofOf.RENEWAL, name, False, f"no answer within {seconds:g} s")
 
 
 async def is_answered(request: Awaitable[object]) -> bool:

@@ -10,10 +10,10 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.room import quota_edits, roomy_quota
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import Program
-from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.restore_record import Programs, Restore
 from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.new_data import NewData, NewMember, check_new_data, option_for
+from etcdpilot.platforms.registry import platform_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,9 +62,7 @@ class RestoreInput(PlanningInput):
         if wanted.abilities.follows_manager:
             return Remedy(f"Each member needs {option_for(source)}.", wanted.manager.options_place)
         quota = f"{roomy_quota(source.needed_quota)}MiB"
-        if wanted.pods is not None and wanted.is_from_resource:
-            name = ResourceName(wanted.pods.namespace, wanted.name, wanted.pods.context)
-            patch = name.patch({"etcd": {"options": {QUOTA_OPTION: quota}}})
+        if patch := platform_of(wanted).option_patch(QUOTA_OPTION, quota):
             return Remedy("Raise the quota where the spec comes from, or here:", patch)
         return Remedy(*quota_edits(source.needed_quota, wanted))
 

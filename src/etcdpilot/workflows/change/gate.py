@@ -30,7 +30,6 @@ from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.steps import MoveData
@@ -220,9 +219,7 @@ async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
 
 async def perishable_data(name: str, member: InstalledMember) -> stops.PerishableData | None:
     """Probe whether a member's data would vanish with a stop. Return None if it would last."""
-    if isinstance(member.manager, InPods):  # it has no shell of ours, and its volume stays
-        return None
-    if await runs_on_deleted_data(member):
+    if member.manager.has_shell and await runs_on_deleted_data(member):
         return stops.in_deleted_files(name)
     if member.engine and member.engine.is_up and member.engine.stop_deletes_data:
         return stops.in_container(name)

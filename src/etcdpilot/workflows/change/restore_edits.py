@@ -21,10 +21,10 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.pods import amount
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.planning.checks.applied_files import is_tunable
 from etcdpilot.planning.checks.new_data import is_too_small
+from etcdpilot.workflows.change.pod_edits import needs_of_pods
 from etcdpilot.workflows.change.purposes import OF_MACHINE, PendingEdits
 
 # What differs at another site: its machines, their certificates, and the programs that run there.
@@ -60,7 +60,7 @@ class RestoreEdits:
         if applied.names <= set(self.lost) or (is_elsewhere and applied.abilities.needs_host):
             keys = OF_SITE if applied.abilities.needs_host else r"members\b"
             return [edit for edit in pending.matching(keys) if not is_tunable(edit.key)]
-        if applied.pods is not None:
+        if applied.abilities.provisions_volumes:
             return pending.matching(OF_NODES) if self.lost else []
         moved = [each.name for each in applied.members if has_other_place(each, written)]
         if pending.command != "restore" and applied.names <= written.names.intersection(moved):
@@ -114,17 +114,6 @@ async def without_place(pending: PendingEdits, names: Collection[str]) -> set[st
 def peer_hosts(cluster: ClusterSpec, name: str) -> set[str | None]:
     """Return the addresses at which the other members call this one."""
     return {urlsplit(url).hostname for url in cluster.member(name).advertise_peer_urls}
-
-
-def needs_of_pods(pending: PendingEdits) -> list[SettingChange]:
-    """Select how images are pulled, and larger volumes: the old data stays beside the restored."""
-    before, after = pending.applied.pods, pending.written.pods
-    if before is None or after is None:
-        return []
-    edits = pending.matching(r"hosts\.kubernetes\.(tools-image|pull-)")
-    if amount(after.storage_size) > amount(before.storage_size):
-        edits += pending.matching(r"hosts\.kubernetes\.storage\.size")
-    return edits
 
 
 def higher_quota(pending: PendingEdits, size: int) -> list[SettingChange]:

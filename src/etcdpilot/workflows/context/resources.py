@@ -144,9 +144,9 @@ async def require_consent_of_resource(wanted: ClusterSpec, command: str, *, edit
 async def running_file(wanted: ClusterSpec) -> str | None:
     """Return the cluster file of the spec that a resource's members last got, if that is known."""
     from etcdpilot.clusterfile.resource import file_text, revision_of
+    from etcdpilot.rendering.pods import pods_of
 
-    assert wanted.pods is not None
-    pods = wanted.pods
+    pods = pods_of(wanted)
     name = ResourceName(pods.namespace, wanted.name, pods.context)
     api = api_factory.open_api(pods.kubeconfig, pods.context)
     resource = await api.get(ETCD_CLUSTER, name.namespace, name.name)

@@ -11,6 +11,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
 from etcdpilot.model.steps.release_steps import DropV2Store
@@ -140,6 +141,6 @@ async def test_a_member_of_somebody_else_is_examined_first(monkeypatch, is_delet
     monkeypatch.setattr(gate, "runs_on_deleted_data", AsyncMock(return_value=is_deleted))
     monkeypatch.setattr(gate, "locate_member", lambda member: member)
     installed = [
-        SimpleNamespace(name=x, is_hidden=False, engine=engine, manager=engine) for x in (A, B)
+        SimpleNamespace(name=x, is_hidden=False, engine=engine, manager=Manager()) for x in (A, B)
     ]
     assert codes((await gated([CorrectMembers((A,))], installed=installed)).refusals) == code
