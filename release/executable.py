@@ -22,9 +22,10 @@ ROOT = Path(__file__).resolve().parents[1]
 EXTRAS = "kubernetes,notify,s3,web"
 GLIBC = 28  # the minor version of RHEL 8 and Debian 10
 OF_GLIBC = re.compile(r"(ld-linux-.*|lib(c|dl|m|pthread|resolv|rt|util))\.so\.\d+")
-# Python, and the libraries that are packed with it.
+# Python, and the libraries that are packed with it. PyInstaller needs a shared libpython, which
+# conda-forge has only up to 3.14. So the executable runs the wheel with that release.
 PYTHON = (
-    "python=3.15.1 pip=26.2.1 openssl=3.6.5 libstdcxx=16.2.0 libgcc=16.2.0 bzip2=1.0.8 "
+    "python=3.14.8 libpython=3.14.8 pip=26.2.1 openssl=3.6.5 libstdcxx=16.2.0 libgcc=16.2.0 bzip2=1.0.8 "
     "libexpat=2.8.5 libffi=3.7.0 liblzma=5.8.3 libsqlite=3.54.1 libuuid=2.42.4 libzlib=1.3.2 "
     "libmpdec=4.0.0 zstd=1.5.7"
 )
@@ -67,7 +68,8 @@ def install_wheels(python: Path, wheel: Path, site: Path) -> None:
     tags = ["manylinux2014", *(f"manylinux_2_{minor}" for minor in range(GLIBC, 16, -1))]
     platforms = [f"--platform={each}_{platform.machine()}" for each in tags]
     wheels = [f"{wheel}[{EXTRAS}]", *wheel.parent.glob("etcdpilot_client-*.whl")]
-    pip_install(python, "--target", site, "--constraint", tested, *platforms, *wheels)
+    options = ["--ignore-requires-python", "--target", str(site), "--constraint", str(tested)]
+    pip_install(python, *options, *platforms, *wheels)
 
 
 def pip_install(python: Path, *words: str | Path) -> None:
