@@ -9,7 +9,6 @@ from lab.hosts import Lab
 from lab.hosts.base import base_folder
 from lab.hosts.engine_image import engine_folder, why_no_engines
 from lab.hosts.installations.containers import CLOSED, EngineHost
-from lab.hosts.packages import download_packages
 from lab.support.paths import ROOT
 from lab.support.programs import run
 
@@ -17,21 +16,20 @@ WHY_NOT = why_no_engines()
 pytestmark = [pytest.mark.skipif(bool(WHY_NOT), reason=str(WHY_NOT)), pytest.mark.timeout(1800)]
 
 BASE, IMAGE = "lab.invalid/python", "lab.invalid/etcdpilot"
-INSTALL = "dpkg --force-depends --unpack /packages/*.deb && dpkg --configure --pending"
+PYTHON, PREFIX = "3.15", "/opt/python"  # Debian's own is too old
 
 
 def write_base(root, archive):
     """Write Debian with Python, and with wheels in place of an index."""
     run(["cp", "-a", str(base_folder()), str(root)], timeout=600)
-    download_packages(root, ("python3-venv", "python-is-python3"))
-    inside = ["unshare", "--net", "chroot", str(root)]
-    run([*inside, "sh", "-c", INSTALL], timeout=600)
-    version = run([*inside, "python", "--version"]).split()[1]
+    create = ["micromamba", "create", "--quiet", "--yes", "--channel", "conda-forge"]
+    places = ["--prefix", f"{root}{PREFIX}", "--relocate-prefix", PREFIX]
+    run([*create, *places, f"python={PYTHON}", "pip"], timeout=600)
     locked = re.findall(r"(?m)^\w[^\\\n]*", (ROOT / "requirements/dev.txt").read_text())
     (root / "tested.txt").write_text("\n".join(locked))
     whole, client = sorted((ROOT / "dist").glob("*.whl"))
     download = [sys.executable, "-m", "pip", "download", f"--dest={root}/wheels"]
-    download += ["--only-binary=:all:", f"--python-version={version}", f"-c{root}/tested.txt"]
+    download += ["--only-binary=:all:", f"--python-version={PYTHON}", f"-c{root}/tested.txt"]
     run([*download, "hatchling", f"{whole}[kubernetes,s3]", str(client)], timeout=600)
     run(["tar", "-C", str(root), "--exclude=etcdpilot*.whl", "-cf", str(archive), "."], timeout=600)
 
@@ -42,7 +40,7 @@ def test_the_image_builds_and_reaches_an_etcd_without_a_published_port(tmp_path)
         site = EngineHost(lab)
         site.prepare()
         write_base(tmp_path / "base", site.host.root / "root/base.tar")
-        variables = "ENV PATH=/usr/bin PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels"
+        variables = f"ENV PATH={PREFIX}/bin:/usr/bin PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels"
         site.run(f"docker import -c '{variables}' /root/base.tar {BASE}")
         site.host.put(source, "/root/source.tar.gz")
 
