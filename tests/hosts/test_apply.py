@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import signal
 import subprocess
 import time
@@ -11,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.model.etcd.releases import NEWEST
 from lab.hosts import Lab
-from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
+from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, Site, pid
 from lab.hosts.names import Address
 from lab.support.extent import LONG, kill_points, only_long
 from lab.support.waits import until
@@ -21,6 +23,21 @@ from lab.support.waits import until
 @pytest.fixture
 def site(three_hosts: Lab, tmp_path: Path) -> Site:
     return Site(three_hosts, tmp_path / "site")
+
+
+def test_an_older_etcd_on_path_is_offered_only_if_the_recommended_one_is_out_of_reach(
+    site: Site, tmp_path: Path
+) -> None:
+    here = {"PATH": str(ETCD.directory), "XDG_CACHE_HOME": str(tmp_path / "cache")}
+    site.write(site.run("init", site.lab.hosts[0].address, env=here).stdout)
+    assert f"version: {NEWEST[0]}\n" in site.file.read_text()
+
+    here["ETCDPILOT_ARCHIVE"] = str(tmp_path / "empty-mirror" / "etcd-v{version}.tar.gz")
+    said = site.run("apply", "--yes", env=here, code=2).stderr
+    assert f"This machine has etcd {ETCD.version}, from PATH" in said
+    (edit,) = re.findall(r"^ +(version: .*)$", said, re.MULTILINE)
+    site.edit((f"version: {NEWEST[0]}", edit)).run("apply", "--yes", env=here)
+    assert ETCD.version in site.run("status").stdout
 
 
 # Ways to reach hosts

@@ -15,8 +15,9 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.interface import Binaries
 from etcdpilot.hosts.setup.install import can_install_own, hash_in_advance, install_own
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.releases import OLDEST_LINE
+from etcdpilot.model.etcd.releases import OLDEST_LINE, warnings_when_building
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, Refusal
@@ -99,7 +100,9 @@ def source_refusals(wanted: ClusterSpec, agreed: Plan) -> Iterator[Refusal]:
         yield Refusal(error.what, error.why or "No host was changed.", error.advice, "REF-013")
 
 
-async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts) -> None:
+async def fetch_programs(
+    agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts, *, is_new_cluster: bool
+) -> None:
     """Download the needed release before the first step. SpecError if the source does not have
     it."""
     version = str(wanted.version)
@@ -110,10 +113,31 @@ async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts)
     ]
     found = await gather_all(*(architecture_of(name, hosts) for name in names))
     for architecture in sorted(set(found)):
-        directory = await provide(wanted.source, version, architecture)
+        try:
+            directory = await provide(wanted.source, version, architecture)
+        except SpecError as error:
+            if is_new_cluster and isinstance(wanted.source, Automatic):
+                error.advice = Remedy(offer_of_release_here(architecture), error.advice)
+            raise
         hash_in_advance(str(directory))
         for name in names if may_be_packaged(directory) else ():
             await programs_for(name, version, wanted, hosts)
+
+
+def offer_of_release_here(architecture: str) -> Remedy | None:
+    """Name the release that this machine has, and the edit with which a new cluster takes it."""
+    from etcdpilot.releases.automatic import release_here
+
+    here = release_here(architecture)
+    if here is None:
+        return None
+    return Remedy(
+        f"This machine has etcd {here.version}, {here.source_text}.",
+        *warnings_when_building(here.version),
+        "To build the cluster with it, write this into the section `etcd` of the cluster file:\n"
+        f"    version: {here.version}\nThen run:",
+        Command("apply"),
+    )
 
 
 async def fetch_previous_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts) -> None:

@@ -106,7 +106,7 @@ def untested_release_warnings(chosen: Version) -> list[str]:
 
 
 def release_for(etcd_dir: str) -> Version:
-    """The release in `etcd_dir`, else one that this machine can install on the hosts."""
+    """The release in `etcd_dir`, else the recommended one, or that of the user's mirror."""
     if etcd_dir:
         from etcdpilot.releases.local_binaries import named
 

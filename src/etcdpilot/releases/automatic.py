@@ -22,7 +22,7 @@ from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError, install_command
 from etcdpilot.model.etcd.processors import FIRST_ARCHIVES
-from etcdpilot.model.etcd.releases import NEWEST, choices, is_suitable
+from etcdpilot.model.etcd.releases import NEWEST, OLDEST_LINE, choices, is_suitable
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases import archives, modules, packages
@@ -65,18 +65,28 @@ def choose_etcd() -> LocalBinary:
 
 
 def choose_version() -> Version:
-    """The release for a new cluster on hosts: one that this machine has or can get. Without a
-    network, the newest one: `apply` must find it later."""
-    if names_one_release():
-        return from_mirror().version
-    if found := newest_suitable([*cached(), *on_path()]):
-        return found.version
-    try:
-        if os.environ.get(ARCHIVE):
-            return from_mirror().version
-        return first_of(attempts_for(None, HERE, Patience())).version
-    except SpecError:
+    """The release for a new cluster on hosts: the recommended one, or the best of a mirror.
+
+    What happens to be installed on this machine does not decide what runs in production for years.
+    """
+    if not os.environ.get(ARCHIVE):
         return NEWEST[0]
+    try:
+        return from_mirror().version
+    except SpecError:
+        if names_one_release():
+            raise
+        return NEWEST[0]  # `apply` asks the mirror again, and says why it fails
+
+
+def release_here(architecture: str) -> LocalBinary | None:
+    """The best etcd for hosts that needs no download, even if it has known defects."""
+    present = list(cached(architecture))
+    if architecture == HERE:
+        present += on_path()
+    supported = [each for each in present if each.version.line >= OLDEST_LINE]
+    newest = max(supported, key=lambda each: each.version, default=None)
+    return newest_suitable(supported) or newest
 
 
 def names_one_release() -> bool:
@@ -119,7 +129,8 @@ def find_release(version: Version, architecture: str, glibc: Glibc | None = None
         [(name, partial(for_host, get)) for name, get in attempts],
         f"etcd {version} was not found, and could not be downloaded.",
         Remedy(
-            "Download it elsewhere, and write its path into the section `etcd` of the cluster file:\n    source: "
+            f"To get etcd {version}, download it elsewhere, and write its path into the section `etcd` "
+            "of the cluster file:\n    source: "
             f"{{directory: /path/to/etcd-v{version}-linux-{architecture}}}\nOr:",
             Command.shell(
                 "export {}=/path/to/etcd-v{}-linux-{}.tar.gz", ARCHIVE, version, architecture

@@ -152,12 +152,6 @@ def test_if_no_source_of_etcd_works_the_message_lists_all_attempts() -> None:
     assert "--etcd" in failed.value.remedy and "ETCDPILOT_ARCHIVE" in failed.value.remedy
 
 
-@pytest.mark.parametrize(("there", "chosen"), [("3.5.35", "3.5.35"), ("3.5.16", str(NEWEST[0]))])
-def test_hosts_get_the_etcd_on_path_if_it_is_suitable(monkeypatch, there, chosen):
-    monkeypatch.setattr(automatic, "on_path", lambda: iter([binary(there)]))
-    assert str(automatic.choose_version()) == chosen
-
-
 def test_hosts_never_get_the_wheel_as_a_fallback(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

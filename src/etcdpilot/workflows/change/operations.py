@@ -104,7 +104,8 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
     from etcdpilot.applying.versions import fetch_programs
 
     await ask_in_own_thread(lambda: unlock(agreed, context.wanted, context.state))
-    await fetch_programs(agreed, context.wanted, context.hosts)
+    is_new = not context.identity.formed
+    await fetch_programs(agreed, context.wanted, context.hosts, is_new_cluster=is_new)
 
 
 async def check_before_edit(context: ClusterContext, agreed: Plan, before: ClusterSpec) -> None:
