@@ -69,7 +69,7 @@ class Office:
         logins = " ".join(f"admin@{each.address}" for each in members)
         self.type(f"etcdpilot init {logins} --etcd-dir {ETCD.directory} >cluster.yaml")
         self.type(
-            f"sed -i 's/leaf: 1y/leaf: {lifetime}/' cluster.yaml; echo '{UPKEEP}' >>cluster.yaml"
+            f"sed -i 's/ca: 10y/ca: 10y, leaf: {lifetime}/' cluster.yaml; echo '{UPKEEP}' >>cluster.yaml"
         )
         self.type("etcdpilot apply --yes")
 

@@ -94,7 +94,7 @@ def test_certificates_of_three_minutes_never_expire_although_runs_are_killed(
 ) -> None:
     three_hosts.clean(3)
     site = Site(three_hosts, tmp_path).init()
-    site.edit(("leaf: 1y", "leaf: 3m")).apply()
+    site.edit(("ca: 10y", "ca: 10y, leaf: 3m")).apply()
     renewals = 0
     while renewals < 10:
         before = first_end(site)

@@ -11,6 +11,7 @@ from lab.generators.simulate.variants import (
     Variant,
     draw_variant,
     perhaps_in_pods,
+    perhaps_with_lasting_certificates,
     perhaps_with_signer,
 )
 
@@ -89,6 +90,7 @@ class Sequence:
 def draw(seed, *, only_pods=False, second=False):
     chance = random.Random(seed)
     variant = perhaps_with_signer(perhaps_in_pods(draw_variant(chance), seed), seed)
+    variant = perhaps_with_lasting_certificates(variant, seed)
     if only_pods:
         tls = "off" if variant.tls == "off" else "own"
         selection = variant.selection.replace("--endpoints", "-f")

@@ -220,6 +220,8 @@ class Site:
             "given": {"given": given},
             "requested": {"certificates": "requested"},
         }
+        if self.variant.yearly_certificates:
+            tls["own"]["lifetime"] = {"leaf": "1y"}
         if self.variant.tls == "signer":
             tls["signer"] = {"signer": self.new_signer("vault"), "subject": {"CN": "member"}}
         members = [{"name": name, "host": host} for name, host in self.first_members.items()]

@@ -25,6 +25,8 @@ class Variant:
     release: str = OLD
     selection: str = "directory"  # -f; --state: with both options; --endpoints
     in_pods: bool = False
+    # With our own CA: the file sets `leaf: 1y`, so that certificates expire within a sequence.
+    yearly_certificates: bool = True
 
     @property
     def has_outside_ca(self):
@@ -57,6 +59,11 @@ def perhaps_with_signer(variant, seed):
     if is_possible and random.Random(f"signer {seed}").random() < 1 / 5:
         return replace(variant, tls="signer")
     return variant
+
+
+def perhaps_with_lasting_certificates(variant, seed):
+    """A quarter of the clusters leave the lifetime of their certificates to the default."""
+    return replace(variant, yearly_certificates=random.Random(f"leaf {seed}").random() >= 1 / 4)
 
 
 def draw_variant(chance):

@@ -58,7 +58,7 @@ def title_of(spec: CertificateSpec) -> str:
 
 
 def words_for(command: SigningCommand, spec: CertificateSpec) -> list[str]:
-    seconds = int(spec.lifetime.total_seconds())
+    seconds = int(spec.lifetime_under_other_ca.total_seconds())
     values = {"seconds": seconds, "days": math.ceil(seconds / 86400), "purpose": spec.purpose.value}
     words = list(command.words)
     for name, value in values.items():

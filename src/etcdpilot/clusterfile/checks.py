@@ -141,13 +141,15 @@ def check_tls(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> 
                 f"{', '.join(given)} {'has' if len(given) == 1 else 'have'} no effect while tls.mode is off",
             )
         return
-    if draft.tls.leaf_lifetime > draft.tls.authority_lifetime:
+    if draft.tls.leaf_lifetime and draft.tls.leaf_lifetime > draft.tls.authority_lifetime:
         shorter = "make tls.lifetime.ca longer than tls.lifetime.leaf"
         report.warn(
             ("tls", "lifetime", "leaf"),
             f"the certificates would be valid longer than their CA; {shorter}",
         )
     for key, lifetime in (("leaf", draft.tls.leaf_lifetime), ("ca", draft.tls.authority_lifetime)):
+        if lifetime is None:
+            continue
         minutes = lifetime // timedelta(minutes=1)
         if minutes <= 120:  # ten years, if months were meant
             report.warn(

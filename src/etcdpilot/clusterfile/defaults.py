@@ -219,7 +219,7 @@ def fill_tls(tls: schema.TlsSection, cluster: str, kind: HostKind, folder: str) 
         key=key,
         authority_key=tls.authority_key or key,
         authority_lifetime=lifetime.ca or timedelta(days=10 * 365),
-        leaf_lifetime=lifetime.leaf or timedelta(days=365),
+        leaf_lifetime=lifetime.leaf,
         subject=Subject(subject.CN or "", parts),
         extra_names=tuple(tls.extra_names or ()),
         loopback_names=(tls.loopback or "https") == "https",

@@ -215,7 +215,10 @@ class LifetimeSection(Section):
     """How long new certificates are valid."""
 
     ca: Duration | None = optional("Of the CAs.", "10y")
-    leaf: Duration | None = optional("Of all other certificates. They are renewed in time.", "1y")
+    leaf: Duration | None = optional(
+        "Of all other certificates. Default: until their CA expires if etcdpilot has created it, "
+        "otherwise 1y."
+    )
 
 
 class SubjectSection(Section):

@@ -149,7 +149,7 @@ tls:
   mode: mutual                           # clients and members need certificates
   profile: per-member                    # each member has its own keys
   key: ecdsa-p256
-  lifetime: {{ca: 10y, leaf: 1y}}          # renewed by `apply` and `upkeep`
+  lifetime: {{ca: 10y}}                    # certificates last as long as their CA
 {backup}
 # `host` is the address for SSH. If members and clients use another one,
 # add `address` or `interface`.
@@ -187,7 +187,7 @@ hosts:
 tls:
   mode: mutual                           # clients and members need certificates
   key: ecdsa-p256
-  lifetime: {{ca: 10y, leaf: 1y}}          # renewed by `apply` and `upkeep`
+  lifetime: {{ca: 10y}}                    # certificates last as long as their CA
 {backup}
 # A number, or a list such as [{{name: etcd-0, zone: zone-a}}, …].
 members: 3

@@ -26,7 +26,13 @@ from etcdpilot.pki.certificate_parser import (
     pem,
 )
 from etcdpilot.pki.keys import PrivateKey, key_pem, load_key, make_key, signing_hash
-from etcdpilot.pki.names import alternative_names, extended_key_usage, key_usage, x509_name
+from etcdpilot.pki.names import (
+    alternative_names,
+    distinguished_name,
+    extended_key_usage,
+    key_usage,
+    x509_name,
+)
 
 # A host whose clock is a little behind must accept a certificate that was just issued.
 CLOCK_TOLERANCE = timedelta(minutes=5)
@@ -59,6 +65,12 @@ class Authority:
     def not_after(self) -> datetime:
         return self.certificate.not_valid_after_utc
 
+    @property
+    def is_own(self) -> bool:
+        """Tell whether etcdpilot has created it: its subject then has a digest of its key."""
+        identifier = x509.SubjectKeyIdentifier.from_public_key(self.key.public_key())
+        return qualifier_of(identifier) in distinguished_name(self.certificate.subject)
+
     def key_pem(self, passphrase: bytes | None = None) -> bytes:
         return key_pem(self.key, passphrase)
 
@@ -71,10 +83,13 @@ def make_authority(spec: AuthoritySpec, now: datetime) -> Authority:
     """
     key = make_key(spec.key)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    qualifier = (AUTHORITY_ATTRIBUTE, identifier.digest.hex()[:16])
-    subject = x509_name((*spec.organisation, ("CN", spec.common_name), qualifier))
+    subject = x509_name((*spec.organisation, ("CN", spec.common_name), qualifier_of(identifier)))
     validity = (now - CLOCK_TOLERANCE, now + spec.lifetime)
     return Authority(self_signed(subject, key, validity, spec.path_length), key)
+
+
+def qualifier_of(identifier: x509.SubjectKeyIdentifier) -> tuple[str, str]:
+    return AUTHORITY_ATTRIBUTE, identifier.digest.hex()[:16]
 
 
 def self_signed(
@@ -172,8 +187,8 @@ def make_request(spec: CertificateSpec, key: PrivateKey | None = None) -> tuple[
 def sign(
     authority: Authority, spec: CertificateSpec, public_key: object, now: datetime
 ) -> x509.Certificate:
-    """The leaf. It never expires later than its authority: it would look valid, but be rejected."""
-    not_after = min(now + spec.lifetime, authority.not_after)
+    """Sign a leaf for this public key. SpecError if the CA has expired."""
+    not_after = end_of_leaf(authority, spec, now)
     if not_after <= now:
         raise SpecError(
             "The CA has expired.",
@@ -195,6 +210,14 @@ def sign(
     if names := alternative_names(spec.dns_names, spec.ip_addresses):
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return builder.sign(authority.key, signing_hash(authority.key))
+
+
+def end_of_leaf(authority: Authority, spec: CertificateSpec, now: datetime) -> datetime:
+    """Return when a new leaf expires. That is never after its CA: it would look valid, but be
+    rejected."""
+    if spec.lifetime is None and authority.is_own:
+        return authority.not_after
+    return min(now + spec.lifetime_under_other_ca, authority.not_after)
 
 
 def leaf_subject(spec: CertificateSpec) -> DistinguishedName:

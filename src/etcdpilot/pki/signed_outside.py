@@ -67,5 +67,5 @@ def faults_of_validity(
     left, whole = facts.not_after - now, facts.not_after - facts.not_before
     if facts.not_before > now + CLOCK_AHEAD:
         yield f"is not valid before {time_text(facts.not_before)}"
-    elif left <= timedelta(0) or (spec.lifetime > SHORT_LIVED and left < whole / 3):
+    elif left <= timedelta(0) or (spec.lifetime_under_other_ca > SHORT_LIVED and left < whole / 3):
         yield f"expires on {time_text(facts.not_after)}, so it would be renewed again at once"

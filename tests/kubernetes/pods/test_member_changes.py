@@ -113,7 +113,7 @@ def test_an_upgrade_to_a_missing_release_changes_nothing_and_one_to_3_6_works(
 
 def test_certificates_are_renewed_without_a_restart(cluster: PodCluster) -> None:
     uids = cluster.uids()
-    cluster.laptop.edit(("leaf: 1y", "leaf: 2y"))
+    cluster.laptop.edit(("{ca: 10y}", "{ca: 10y, leaf: 2y}"))
     before = cluster.laptop.json_output("member", "list")
     with cluster.writer():
         cluster.run("pki", "renew", "--yes")

@@ -268,7 +268,7 @@ class SimulatedCluster(SimulatedMembers):
                 signer = self.recorded.authority(spec.authority)
                 assert signer is not None
                 host.certificates[file.path] = simulated_leaf(
-                    spec, signer, now, now + spec.lifetime
+                    spec, signer, now, now + spec.lifetime_under_other_ca
                 )
             case AuthorityBundle(names):
                 kept = (each for name in names for each in self.recorded.trusted(name))

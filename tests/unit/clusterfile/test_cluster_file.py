@@ -65,7 +65,7 @@ class TestDefaults:
         )
         assert (spec.tls.authority_lifetime, spec.tls.leaf_lifetime) == (
             timedelta(days=3650),
-            timedelta(days=365),
+            None,
         )
         assert (member.paths.config, member.paths.data, member.paths.bin) == (
             "/etc/etcd",

@@ -222,6 +222,8 @@ def world_with_resource(variant):
         "backup": backup,
         "upkeep": {"automatic": AUTOMATIC, "repair-after": "1s"},
     }
+    if variant.tls != "off" and variant.yearly_certificates:
+        spec["tls"]["lifetime"] = {"leaf": "1y"}
     login = dict.fromkeys(
         ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), base64.b64encode(b"x").decode()
     )

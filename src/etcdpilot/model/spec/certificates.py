@@ -86,7 +86,9 @@ EXTENDED_USAGES = {
 class CertificateSpec:
     """A leaf to issue. ValueError if a name, an address or the lifetime is not valid.
 
-    Empty `usages` and `extended_usages` mean those of the purpose and the key.
+    Empty `usages` and `extended_usages` mean those of the purpose and the key. A `lifetime` of
+    None leaves it to the CA: one that etcdpilot has created signs until its own end, and any other
+    for a year.
     """
 
     authority: str
@@ -95,7 +97,7 @@ class CertificateSpec:
     organisation: DistinguishedName = ()
     dns_names: tuple[str, ...] = ()
     ip_addresses: tuple[str, ...] = ()
-    lifetime: timedelta = DEFAULT_LEAF_LIFETIME
+    lifetime: timedelta | None = DEFAULT_LEAF_LIFETIME
     key: KeyKind = KeyKind.ECDSA_P256
     usages: tuple[KeyUsage, ...] = ()
     extended_usages: tuple[str, ...] = ()
@@ -105,7 +107,7 @@ class CertificateSpec:
             require_organisation(self.organisation)  # a client that logs in with a password
         else:
             require_subject(self.common_name, self.organisation)
-        require_lifetime(self.lifetime)
+        require_lifetime(self.lifetime_under_other_ca)
         for address in self.ip_addresses:
             if str(ipaddress.ip_address(address)) != address:
                 raise ValueError(
@@ -126,7 +128,7 @@ class CertificateSpec:
         *,
         organisation: DistinguishedName = (),
         authority: str = CLIENT_AUTHORITY,
-        lifetime: timedelta = DEFAULT_LEAF_LIFETIME,
+        lifetime: timedelta | None = DEFAULT_LEAF_LIFETIME,
         key: KeyKind = KeyKind.ECDSA_P256,
     ) -> CertificateSpec:
         """For a client. With etcd's auth, the common name is its user."""
@@ -135,6 +137,11 @@ class CertificateSpec:
     @property
     def hosts(self) -> tuple[str, ...]:
         return self.dns_names + self.ip_addresses
+
+    @property
+    def lifetime_under_other_ca(self) -> timedelta:
+        """The lifetime to ask of a CA that etcdpilot has not created, or whose key is outside."""
+        return DEFAULT_LEAF_LIFETIME if self.lifetime is None else self.lifetime
 
 
 @dataclass(frozen=True, slots=True)

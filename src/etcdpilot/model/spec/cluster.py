@@ -239,7 +239,7 @@ class TlsSpec:
     key: str  # ecdsa-p256, rsa-2048, …
     authority_key: str
     authority_lifetime: timedelta
-    leaf_lifetime: timedelta
+    leaf_lifetime: timedelta | None  # None: the CA decides, see `CertificateSpec`
     subject: Subject
     extra_names: tuple[str, ...]  # further DNS names and addresses in every member's certificates
     loopback_names: bool  # localhost and the loopback addresses are in every server certificate
@@ -253,6 +253,14 @@ class TlsSpec:
     clients_may_be_peers: bool = (
         False  # the user accepts that any client's certificate opens the peer port
     )
+
+    @property
+    def shortest_leaf_lifetime(self) -> timedelta:
+        """The lifetime that timers and warnings must allow for.
+
+        Without one in the cluster file, certificates of a year may still be in use.
+        """
+        return self.leaf_lifetime or min(timedelta(days=365), self.authority_lifetime)
 
     @property
     def has_client_file(self) -> bool:

@@ -112,8 +112,8 @@ def keys_to_seal(
 def operator_due(inputs: PlanningInput) -> str:
     """Say why etcdpilot's own client certificate must be reissued, or return an empty text.
 
-    It is due if it is missing, signed by another CA, not valid yet or in the last third of its
-    lifetime, or if its CA bundle is outdated. It is never due unless etcdpilot issues it.
+    It is due if it is missing, signed by another CA, not valid yet or in need of a renewal,
+    or if its CA bundle is outdated. It is never due unless etcdpilot issues it.
     """
     recorded = inputs.recorded
     name = client_authority(inputs.wanted)
@@ -128,7 +128,7 @@ def operator_due(inputs: PlanningInput) -> str:
         return f"it was not signed by this cluster's {name}"
     if is_postdated(own.not_before, inputs):
         return f"it is not valid before {time_text(own.not_before)}"
-    if is_running_out(own, inputs.now):
+    if needs_renewal(own, signer.facts, inputs.now):
         return ends(own, inputs.now)
     if recorded.operator_trust != bundle_hash((name,), recorded):
         return "the CAs that etcdpilot trusts are not those of the cluster"
@@ -147,7 +147,7 @@ def due(
     """Say why a leaf certificate must be reissued, or return an empty text.
 
     It is due if it is missing, signed by another CA, differs from `spec` in its names, lacks a
-    usage, or is in the last third of its lifetime.
+    usage, or needs a renewal.
     """
     authority = recorded.authority(spec.authority)
     if observed is None:
@@ -164,7 +164,17 @@ def due(
         return f"its common name is {observed.common_name}, not {spec.common_name}"
     if set(spec.extended_usages) - set(observed.extended_usages):
         return "it does not allow all needed uses"
-    return ends(observed, now) if is_running_out(observed, now) else ""
+    return ends(observed, now) if needs_renewal(observed, authority.facts, now) else ""
+
+
+def needs_renewal(leaf: CertificateFacts, authority: CertificateFacts, now: datetime) -> bool:
+    """Tell whether a certificate has expired, or is running out and a new one would last longer.
+
+    If it ends with its CA, a renewal gains nothing, and would restart consumers for years.
+    """
+    if leaf.not_after <= now:
+        return True
+    return is_running_out(leaf, now) and leaf.not_after < authority.not_after
 
 
 def is_running_out(observed: CertificateFacts, now: datetime) -> bool:

@@ -33,7 +33,7 @@ def default_schedule(wanted: ClusterSpec) -> str:
     short-lived certificate can be renewed in time, even if two runs fail."""
     needed = [timedelta(hours=1), intervals(wanted)[Task.BACKUP]]
     if wanted.has_hosts and wanted.encrypted:
-        needed.append(wanted.tls.leaf_lifetime / 12)
+        needed.append(wanted.tls.shortest_leaf_lifetime / 12)
     if wanted.upkeep and wanted.upkeep.spares:
         needed.append(wanted.upkeep.repair_after / 3)
     minutes = max(1, int(min(needed).total_seconds() // 60))

@@ -47,7 +47,7 @@ async def check_managed(status: Status, context: ClusterContext) -> tuple[Status
     own, here = context.connection.credentials, tuple(of_consumers_here())
     files = (*given(own), *here)
     is_own = wanted.issues_certificates and wanted.adopted is None
-    soon = min(SOON, wanted.tls.leaf_lifetime / 3) if is_own else SOON
+    soon = min(SOON, wanted.tls.shortest_leaf_lifetime / 3) if is_own else SOON
     if any_expires_soon(files, now) or members_give_cause(status, now + soon):
         return status, True
     if clients_give_cause(context, now) or any_is_refused(here, own):

@@ -117,7 +117,7 @@ class WatchedTimer:
             return False
         every, wanted = interval_of(self.job.schedule), self.wanted
         renews = self.kind is JobKind.UPKEEP and wanted.has_hosts and wanted.encrypted
-        if renews and every > max(wanted.tls.leaf_lifetime / 6, timedelta(minutes=1)):
+        if renews and every > max(wanted.tls.shortest_leaf_lifetime / 6, timedelta(minutes=1)):
             return True
         return wanted.backup is not None and every > self.backup_interval
 
