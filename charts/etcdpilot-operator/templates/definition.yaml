@@ -481,7 +481,8 @@ spec:
                         type: string
                         nullable: true
                       leaf:
-                        description: 'Of all other certificates. They are renewed in time. Default: 1y.'
+                        description: 'Of all other certificates. Default: until their CA expires if etcdpilot has created
+                          it, otherwise 1y.'
                         type: string
                         nullable: true
                     x-kubernetes-preserve-unknown-fields: true

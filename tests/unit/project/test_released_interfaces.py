@@ -14,7 +14,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.console.documents import step_document
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codec import decode
-from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
+from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafCertificate, Text
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.platforms.systemd import needs_restart
@@ -153,7 +153,17 @@ def test_an_example_of_a_release_gives_members_the_same_files(release, example):
         if old.path.endswith("/guard.sh"):
             assert is_guard(old.content.text) and new == replace(old, content=new.content)
         else:
-            assert new == old
+            assert with_yearly_certificate(new) == old
+
+
+def with_yearly_certificate(file):
+    """The default lifetime was a year. It counts only when a certificate is issued."""
+    if not isinstance(file.content, LeafCertificate):
+        return file
+    spec = file.content.spec
+    return replace(
+        file, content=LeafCertificate(replace(spec, lifetime=spec.lifetime_under_other_ca))
+    )
 
 
 def test_the_reason_of_the_first_guard_is_found_in_a_log():
