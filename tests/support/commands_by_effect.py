@@ -30,7 +30,7 @@ LOOKING = {
 CHANGE_NO_RECORD = (
     # They write only notes, which need no lock. Timers run them, and backups must stay possible.
     *("backup save", "backup collect", "backup verify", "backup prune", "backup drill"),
-    *("backup stream", "backup sign", "upkeep install", "upkeep accept", "monitor export"),
+    *("backup stream", "backup sign", "upkeep accept", "monitor export"),
     # Clients of etcd.
     *("kv put", "kv del", "kv diff", "kv import", "kv flannel", "kv watch", "kv undo"),
     *("ctl", "confd", "check perf"),

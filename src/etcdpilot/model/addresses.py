@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 OWN_MACHINE = ("localhost", "::1", "0.0.0.0", "::")
 # The variables that send connections through a proxy.
 PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")
+EXPORTER = "127.0.0.1:2378"  # where `monitor export` listens by default
 
 
 @dataclass(frozen=True, slots=True)

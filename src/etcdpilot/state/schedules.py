@@ -33,6 +33,7 @@ class JobKind(Enum):
     UPKEEP = "upkeep"  # it takes backups too
     BACKUP = "backup"
     STREAM = "stream"  # a service without a timer
+    EXPORT = "export"  # the same
 
     @property
     def installer(self) -> str:
@@ -41,7 +42,7 @@ class JobKind(Enum):
     @property
     def ending(self) -> str:
         """Return that of the unit which is enabled."""
-        return ".service" if self is JobKind.STREAM else ".timer"
+        return ".service" if self in (JobKind.STREAM, JobKind.EXPORT) else ".timer"
 
     def usual_name(self, cluster: str) -> str:
         return f"etcdpilot-{self.value}-{cluster}"
@@ -74,6 +75,11 @@ class InstalledJob:
     @property
     def state(self) -> str:
         return dict(pairwise(self.command)).get("--state", "")
+
+    @property
+    def listen(self) -> str:
+        """Return the address of an exporter."""
+        return dict(pairwise(self.command)).get("--listen", "")
 
     def names(self, root: Path) -> bool:
         return bool(self.state) and os.path.realpath(self.state) == os.path.realpath(root)

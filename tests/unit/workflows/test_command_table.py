@@ -154,7 +154,7 @@ def test_every_row_and_every_option_is_compared():
 
 def test_every_changing_command_has_a_row_unless_it_does_more_than_one_change():
     changing = open_operations.TABLE.keys() - open_operations.ALWAYS_ALLOWED
-    several = {"backup schedule", "destroy", "migrate", "repair", "upkeep run"}
+    several = {"backup schedule", "destroy", "migrate", "repair", "upkeep run", "upkeep install"}
     assert changing - TABLE.keys() == several
 
 

@@ -1,10 +1,11 @@
 """`upkeep install`: run the maintenance regularly, with a systemd timer on this machine or with
-cron."""
+cron. With a store and a recovery key, it first sets up encrypted backups."""
 
 from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -12,18 +13,49 @@ import click
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
 from etcdpilot.console.groups import flag
+from etcdpilot.console.results.protection import closing_text
 from etcdpilot.console.results.timers import print_installed, print_removed
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.workflows.context.dry_run import DryRunEnded
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.rendering.schedule import Job
+    from etcdpilot.workflows.upkeep.protection import ProtectionRequest
 
 
 @click.command()
 @shared(FILE, OUTPUT, DRY_RUN)
+@click.option(
+    "--store",
+    metavar="URL",
+    help="Where backups go: s3://bucket/prefix, gs://…, az://…, or a directory that is mounted from another machine.",
+)
+@click.option(
+    "--recovery-key",
+    "key_file",
+    metavar="FILE",
+    type=click.Path(dir_okay=False, readable=False, path_type=Path),
+    help="File for the private key of a new recovery key. If it has a key already, that one is used.",
+)
+@click.option("--endpoint", metavar="URL", help="Address of the store, if it is not the usual one.")
+@click.option("--region", metavar="NAME", help="Region of an S3 bucket.")
+@click.option("--account", metavar="NAME", help="Storage account of an Azure container.")
+@click.option(
+    "--credentials-file",
+    metavar="FILE",
+    help="Credentials of the store, in its provider's format.  [default: the provider's variables, or the role of "
+    "this machine]",
+)
+@click.option("--ca-file", metavar="FILE", help="CA certificate of the store.")
+@click.option(
+    "--listen",
+    metavar="ADDRESS:PORT",
+    help="Install the exporter at this address, also without --store.  [default: as before, or 127.0.0.1:2378 if "
+    "that is free]",
+)
 @click.option(
     "--every",
     "schedule",
@@ -32,43 +64,111 @@ if TYPE_CHECKING:
     "certificates need it]",
 )
 @flag("--cron", help="Print a line for crontab; install nothing.")
-@flag("--force", help="Install the timer even if a check fails.")
-@flag("--remove", "removing", help="Remove the timer.")
+@flag("--force", help="Install the timer even if a check of its environment fails.")
+@flag("--remove", "removing", help="Remove the timer and the exporter. Backups and keys stay.")
+@flag("--only-backups", hidden=True)  # the part that root leaves to the owner of the state
 def install(
-    call: Invocation, schedule: str | None, cron: bool, force: bool, removing: bool
+    call: Invocation,
+    store: str | None,
+    key_file: Path | None,
+    listen: str | None,
+    schedule: str | None,
+    cron: bool,
+    force: bool,
+    removing: bool,
+    only_backups: bool,
+    **access: str | None,
 ) -> None:
     """Install the timer that takes backups and does all other maintenance, with `upkeep run`.
 
-    First checks that the timer can log in to the hosts and write to the backup store. The timer has
+    With --store and --recovery-key, it first makes the key, writes `store`, `recovery-key`,
+    `encrypt-to` and `signed-by` into the cluster file, and takes and tests an encrypted backup. It
+    then also installs the exporter, a service that runs `monitor export` for Prometheus.
+
+    It checks that the timer can log in to the hosts and write to the backup store. The timer has
     no SSH agent and no terminal. Replaces the timer of `backup schedule`. If the cluster file has
     `backup.stream`, this also installs a service that runs `backup stream`. If `upkeep.notify` is
     new or has changed, a test message is sent as the timer would send it.
     """
-    from etcdpilot.workflows.timers.jobs import upkeep_job
-    from etcdpilot.workflows.timers.message_test import try_new_notify
-    from etcdpilot.workflows.timers.timer_changes import install_timer, remove_timer
+    from etcdpilot.cli.upkeep.backups import set_up_backups
+    from etcdpilot.workflows.timers.timer_changes import remove_timer
+    from etcdpilot.workflows.upkeep.protection import ProtectionRequest
 
+    given = {name.replace("_", "-"): value for name, value in access.items() if value is not None}
+    if "" in (store, listen, *given.values()):
+        raise click.UsageError("An option has an empty value. Is a variable not set?")
+    request = ProtectionRequest(store or "", key_file, given)
+    if removing and (listen or not request.is_empty):
+        raise click.UsageError("--remove takes no store, key or address. Backups and keys stay.")
     chosen = call.select_cluster(needs_hosts=False)
     if removing:
         print_removed(call, asyncio.run(remove_timer(chosen, continue_as_root, of_backups=False)))
-        return
-    job = upkeep_job(chosen, schedule)
+    elif only_backups:
+        call.print_result(set_up_backups(call, chosen, request), "")
+    else:
+        install_all(call, chosen, request, listen or "", schedule, cron=cron, force=force)
+
+
+def install_all(
+    call: Invocation,
+    chosen: SelectedCluster,
+    request: ProtectionRequest,
+    listen: str,
+    schedule: str | None,
+    *,
+    cron: bool,
+    force: bool,
+) -> None:
+    """Check the inputs, become root, set up the backups, and install the units."""
+    from etcdpilot.cli.upkeep.backups import preview_backups, set_up_backups_as_owner
+    from etcdpilot.workflows.timers.exporter_service import exporter_address
+    from etcdpilot.workflows.timers.jobs import cron_text, upkeep_job
+    from etcdpilot.workflows.timers.message_test import try_new_notify
+    from etcdpilot.workflows.timers.timer_changes import dry_run_text, install_timer
+    from etcdpilot.workflows.upkeep.protection import prepare
+
+    protection = None if request.is_empty else prepare(chosen, request)
+    planned = replace(chosen, wanted=protection.wanted) if protection else chosen
+    job = upkeep_job(planned, schedule)
+    line = cron_text(planned, job) if cron else ""
+    exporter = exporter_address(chosen, listen, is_wanted=protection is not None)
+    if call.dry_run and protection:
+        units = dry_run_text(planned, job, line, exporter)
+        raise DryRunEnded(Remedy(preview_backups(chosen, protection), units))
     if not (cron or call.dry_run):
-        check_as_root(chosen, job, force=force)
-    done = asyncio.run(install_timer(chosen, job, cron=cron))
-    print_installed(call, replace(done, message_test=try_new_notify(chosen, job, cron=cron)))
+        become_root(chosen, job, request)
+
+    backups: dict[str, object] = {}
+    if protection:
+        backups["backups"] = set_up_backups_as_owner(call, chosen, request)
+        chosen = call.select_cluster(needs_hosts=False)
+    if not (cron or call.dry_run):
+        try_timer(call, chosen, job, force=force)
+    done = asyncio.run(install_timer(chosen, job, cron=cron, exporter=exporter))
+    done = replace(done, message_test=try_new_notify(chosen, job, cron=cron))
+    print_installed(call, done, **backups)
+    if protection:
+        say(closing_text(request.key_file, chosen.file), err=True)
 
 
-def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:
+def become_root(chosen: SelectedCluster, job: Job, request: ProtectionRequest) -> None:
+    from etcdpilot.workflows.timers.jobs import require_files_of_root
     from etcdpilot.workflows.timers.systemd_timer import require_systemd
+
+    again = request.added_to(Command("upkeep install", again=True))
+    require_systemd(again)
+    # With the agent, the first backup works, and the check of the timer then says what that lacks.
+    keeps = () if request.is_empty else ("SSH_AUTH_SOCK",)
+    continue_as_root(Remedy("Or print a line for your crontab:", again.plus("--cron")), keeps=keeps)
+    if job.user == "root":
+        require_files_of_root(chosen, job.writer)
+
+
+def try_timer(call: Invocation, chosen: SelectedCluster, job: Job, *, force: bool) -> None:
     from etcdpilot.workflows.timers.timer_changes import try_out
 
-    require_systemd(Command("upkeep install"))
-    continue_as_root(
-        Remedy("Or print a line for your crontab:", Command("upkeep install --cron", again=True))
-    )
     try:
-        say(asyncio.run(try_out(chosen, job)))
+        say(asyncio.run(try_out(chosen, job)), err=not call.prints_text)
     except HostFailed as error:
         if not force:
             error.advice = Remedy("To install the timer anyway, add --force.")

@@ -32,15 +32,18 @@ def installed_text(installed: Installed) -> str:
     return "\n".join([*lines, hint])
 
 
-def print_document(done: TimerChange) -> None:
-    files = ("installed", "removed", "recorder", "recorder_removed")
+def print_document(done: TimerChange, **more: object) -> None:
+    files = ("installed", "removed", "recorder", "recorder_removed", "exporter")
     others = ("edited", "cron_line", "covered_by", "lacks_recorder", "message_test")
-    click.echo(documents.line(documents.fields_of(done, *files, *others)))
+    click.echo(
+        documents.line(documents.fields_of(done, *files, *others, "exporter_address") | more)
+    )
 
 
-def print_installed(call: Invocation, done: TimerChange) -> None:
+def print_installed(call: Invocation, done: TimerChange, **more: object) -> None:
+    """`more`: further fields of the JSON document."""
     if not call.prints_text:
-        return print_document(done)
+        return print_document(done, **more)
     if done.cron_line:
         say("Run " + Command.shell("crontab -e") + ", and add this line:", err=True)
         click.echo(done.cron_line)
@@ -57,6 +60,16 @@ def print_installed(call: Invocation, done: TimerChange) -> None:
         click.echo("\n".join(f"  removed {file}" for file in done.removed))
     if done.installed:
         say(installed_text(done.installed))
+    print_recorder(done)
+    if done.exporter_address:
+        print_exporter(done.exporter, done.exporter_address)
+    if done.namesake:
+        say(about_namesake(done.namesake), err=True)
+    if done.message_test:
+        print_message_test(done.message_test)
+
+
+def print_recorder(done: TimerChange) -> None:
     if done.recorder:
         unit, sudo = done.recorder.timer, "sudo " if os.environ.get("SUDO_UID") else ""
         click.echo(f"{mark(True)} {unit} was started, to record every change")
@@ -70,10 +83,17 @@ def print_installed(call: Invocation, done: TimerChange) -> None:
             "! Cron cannot keep the recorder for `backup.stream` running. Let a supervisor run:"
         )
         say(Remedy(advice, Command("backup stream")), err=True)
-    if done.namesake:
-        say(about_namesake(done.namesake), err=True)
-    if done.message_test:
-        print_message_test(done.message_test)
+
+
+def print_exporter(installed: Installed | None, address: str) -> None:
+    if installed is None:
+        exporting = Command("monitor export").option("--listen", address)
+        advice = "! Cron cannot keep the exporter running. For Prometheus, let a supervisor run:"
+        say(Remedy(advice, exporting), err=True)
+        return
+    click.echo(f"{mark(True)} {installed.timer} serves Prometheus at http://{address}")
+    click.echo("\n".join(f"  wrote {file}" for file in installed.files))
+    say("  For its configuration: " + Command("monitor scrape"))
 
 
 def print_message_test(test: MessageTest) -> None:

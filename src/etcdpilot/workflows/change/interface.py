@@ -52,6 +52,7 @@ class Goal(Enum):
 
     MATCH_FILE = auto()  # the cluster is healthy, and as its file says
     KEEP_HEALTHY = auto()  # it is healthy; what else its file asks for is left to `apply`
+    RECORD_FILE = auto()  # the same, and its edit counts as applied, also if an earlier run made it
     STOP = auto()  # its members are stopped, so their health is not judged
 
 

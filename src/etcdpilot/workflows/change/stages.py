@@ -118,7 +118,7 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     after = FileText(str(file.path), file.text)
     current = await require_current(stage.context, file.users_file)
     require_newest_basis(stage.context, file)
-    applies_file = stage.change.goal is Goal.MATCH_FILE or file.differs
+    applies_file = stage.change.goal in (Goal.MATCH_FILE, Goal.RECORD_FILE) or file.differs
     applies_file |= stage.change.command in RESTORES
     if not applies_file and reissues_all(stage):
         return StageGenerations(stage.context, current, (after,), needs_steps=True)

@@ -1,7 +1,7 @@
 """Finds the `Change` of a `Command`, so that advice can be previewed or carried out.
 
-`destroy`, `migrate`, `repair`, `backup schedule` and `upkeep run` have no row: they do more than
-one change.
+`destroy`, `migrate`, `repair`, `backup schedule` and those of `upkeep` have no row: they do more
+than one change.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """Exports and imports the state directory, and makes the key for its copies in backups."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.secret_files import create_secret
 from etcdpilot.files.user_files import read_bytes, read_password, read_text
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
@@ -43,8 +44,15 @@ def export_to(chosen: SelectedCluster, path: Path, passphrase: Callable[[], str]
 
 
 def write_for_user(path: Path, secret: bytes) -> None:
+    """Write a new file that Git ignores. An existing one is never replaced."""
+    with writing_for_user(path):
+        create_secret(path, secret)
+
+
+@contextmanager
+def writing_for_user(path: Path) -> Iterator[None]:
     try:
-        write_private(path, secret)
+        yield
     except OSError as error:
         raise SpecError(f"{path} cannot be written.", why=f"{error.strerror}.") from error
 

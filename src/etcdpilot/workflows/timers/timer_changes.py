@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from etcdpilot.files.sudo import caller_in, give_to
 from etcdpilot.model.state.retention import KEEP
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.schedule import Job
@@ -26,6 +27,7 @@ from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
+from etcdpilot.workflows.timers.exporter_service import export_job, wait_until_listening
 from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job, upkeep_job
 from etcdpilot.workflows.timers.message_test import MessageTest
 from etcdpilot.workflows.timers.store_access import require_store_credentials
@@ -44,6 +46,8 @@ class TimerChange:
     recorder: Installed | None = None  # the service for `backup stream`
     recorder_removed: tuple[str, ...] = ()  # its files
     lacks_recorder: bool = False  # cron cannot keep it running
+    exporter: Installed | None = None  # the service for `monitor export`
+    exporter_address: str = ""  # with cron, where it should listen
     earlier_line: str = ""  # for cron
     namesake: InstalledJob | None = None  # of another state directory; it was left alone
     message_test: MessageTest | None = None  # None: none was due
@@ -67,20 +71,23 @@ async def install_timer(
     *,
     cron: bool,
     sets_keep: bool = False,
+    exporter: str = "",
 ) -> TimerChange:
     """With `cron`, the line is only recorded: `status` repeats it until it has started a run. The
     timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`.
-    `sets_keep`: the user has typed the `backup.keep` of `edit`, so it counts as applied."""
+    `sets_keep`: the user has typed the `backup.keep` of `edit`, so it counts as applied.
+    `exporter`: the address of the service for `monitor export`; empty for none."""
     kind = JobKind.UPKEEP if job.writer == JobKind.UPKEEP.installer else JobKind.BACKUP
     line = cron_text(chosen, job) if cron else ""
-    end_if_dry(line or f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}")
+    end_if_dry(dry_run_text(chosen, job, line, exporter))
     await require_store_credentials(chosen.wanted, chosen.state)
     with locked(StateFolder(chosen.state), job.writer, SystemClock().now()) as state:
         edited = edit is not None and await edit_file(chosen.file, state, edit)
         if sets_keep:
             apply_retention(state, chosen.file, (KEEP,))
         if cron:
-            return replace(record_cron_line(chosen, state, kind, line), edited=edited)
+            done = record_cron_line(chosen, state, kind, line)
+            return replace(done, edited=edited, exporter_address=exporter)
         if kind is JobKind.BACKUP and (upkeep := own_job(JobKind.UPKEEP, state)):
             return TimerChange(edited, covered_by=upkeep.unit)
         if not job.user:
@@ -92,7 +99,31 @@ async def install_timer(
             done = replace(done, removed=remove_own(JobKind.BACKUP, state))
             done = with_recorder(done, chosen, job)
         note_installation(state, kind, job.schedule, cron=False)
-        return done
+    return with_exporter(done, chosen, job, exporter) if exporter else done
+
+
+def dry_run_text(chosen: SelectedCluster, job: Job, cron_line: str, exporter: str) -> str:
+    if cron_line:
+        return cron_line
+    lines = [f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}"]
+    services = [stream_job(chosen, job) if job.writer == JobKind.UPKEEP.installer else None]
+    services.append(export_job(chosen, job, exporter) if exporter else None)
+    for service in filter(None, services):
+        lines.append(f"Would install {service.unit}.service: {' '.join(service.command)}")
+    return "\n".join(lines)
+
+
+def with_exporter(
+    done: TimerChange, chosen: SelectedCluster, upkeep: Job, address: str
+) -> TimerChange:
+    """Install the service for `monitor export`, and wait until it listens."""
+    job = export_job(chosen, upkeep, address)
+    job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
+    if owner := caller_in(chosen.state):  # the service must read what root has just written
+        give_to(owner, chosen.state)
+    installed = systemd_timer.install(job, variables)
+    wait_until_listening(installed.timer, address)
+    return replace(done, exporter=installed, exporter_address=address)
 
 
 def record_cron_line(
@@ -129,7 +160,7 @@ async def remove_timer(
 ) -> TimerChange:
     """Remove that of `backup schedule`, or of `upkeep install`, and expect no more runs."""
     kind = JobKind.BACKUP if of_backups else JobKind.UPKEEP
-    kinds = (kind,) if of_backups else (JobKind.STREAM, kind)
+    kinds = (kind,) if of_backups else (JobKind.EXPORT, JobKind.STREAM, kind)
     records = StateFolder(chosen.state)
     titles = [job.title for each in kinds if (job := own_job(each, records))]
     end_if_dry(f"Would remove {' and '.join(titles) or 'no unit'}, and forget any crontab entry.")

@@ -6,6 +6,7 @@ import asyncio
 import secrets
 from collections.abc import Awaitable
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.ca_signer import try_outside_signers
@@ -14,6 +15,7 @@ from etcdpilot.backups.interface import FileLocked
 from etcdpilot.backups.source import choose_source
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health import Proof, ProofOf
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -26,7 +28,9 @@ if TYPE_CHECKING:
 
 async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     """Log in to the hosts, ask the members, write to the store, and read the CA keys."""
-    found = [await proof("write to the backup store", "", write_to_store(cluster))]
+    found = [
+        await proof("write to the backup store", "", write_to_stores(cluster.wanted, cluster.root))
+    ]
     async with cluster.opened() as context:
         if cluster.wanted.abilities.uses_ssh:
             names = [member.name for member in cluster.wanted.members]
@@ -67,9 +71,9 @@ async def plan(context: ClusterContext) -> None:
     require_no_refusals(await renew(context))
 
 
-async def write_to_store(cluster: MaintainedCluster) -> None:
-    name = f"{cluster.wanted.name}/write-test-{secrets.token_hex(8)}"
-    for store in stores_of(cluster.wanted, cluster.root):
+async def write_to_stores(wanted: ClusterSpec, root: Path) -> None:
+    name = f"{wanted.name}/write-test-{secrets.token_hex(8)}"
+    for store in stores_of(wanted, root):
         await store.put(name, b"etcdpilot deletes this file at once\n")
         with suppress(FileLocked):  # it is small, and not taken for a backup
             await store.delete(name)
