@@ -2,11 +2,13 @@
 
 import pytest
 
+from lab.generators.simulate import advice
 from lab.generators.simulate.actions import edit, fault, lose_state
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import settle
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import HOSTS
+from tests.simulation.story_steps import must
 
 
 def take_over(user):
@@ -93,3 +95,49 @@ def test_an_adopted_cluster_is_found_although_its_file_has_a_new_data_directory(
     lose_state(user)
     assert user.type("apply").code == 0, user.transcript[-1]
     assert why_unhealthy(user) == ""
+
+
+@pytest.mark.parametrize(
+    ("variant", "history", "last_resort"),
+    [
+        ({}, "member replace etcd-1 --allow-reduced-redundancy", "pki rescue"),
+        ({}, "restore latest", "pki rescue"),
+        ({"members": 1}, "status", "pki rescue"),
+        ({"tls": "off"}, "restore latest", "state take-over"),
+    ],
+)
+def test_pods_survive_the_loss_of_their_secret_without_a_copy(begin, variant, history, last_resort):
+    user = begin(in_pods=True, **variant)
+    must(user, history)
+    lose_state(user)
+    diagnosis = user.type("doctor")
+    assert diagnosis.code == 1 and "TLS-010" not in diagnosis.text, diagnosis.text
+    assert "No member answers" not in diagnosis.text
+    commands = advice.suggestions(diagnosis.text.partition("Next step:")[2], complete=True)
+    assert commands[0][:3] == ("backup", "save", "FILE")
+    assert user.type_literally(commands[0]).code == 0, user.transcript[-1]
+    assert " ".join(commands[-1][:2]) == last_resort
+    assert user.type_literally(commands[-1]).code == 0, user.transcript[-1]
+    must(user, "apply")
+    assert why_unhealthy(user) == ""
+
+
+def test_pods_with_auth_get_a_new_password_in_place_of_the_lost_one(begin):
+    user = begin(in_pods=True, auth=True)
+    lose_state(user)
+    assert "backup save FILE" not in must(user, "apply", code=3)  # its login was in the state
+    assert "password of web" in must(user, "pki rescue --new-ca", code=2)
+    assert "apply --new-password web" in must(user, "plan", code=3)
+    must(user, "apply --new-password web")
+    assert why_unhealthy(user) == ""
+
+
+def test_pods_get_their_state_from_the_backup_before_the_snapshot_of_the_loss(begin):
+    user = begin(in_pods=True)
+    processes = list(user.world.processes)
+    lose_state(user)
+    must(user, "backup save FILE")
+    must(user, "backup save")
+    take_over(user)
+    assert "Nothing to do" in must(user, "apply")
+    assert list(user.world.processes) == processes

@@ -62,7 +62,8 @@ async def carry_out(
         not_voting = out_of_service(plan, planned)
         progress = Progress(number, len(plan.steps), planned.step.title, not_voting)
         observed = await observe_before_step(planned, progress, executor)
-        if observed != planned.relies_on and not came_up_meanwhile(planned, observed):
+        is_expected = observed == planned.relies_on or came_up_meanwhile(planned, observed)
+        if not (is_expected or is_locked_out(plan, number)):
             executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
             async for event in undo(plan, number - 1, executor, show):
                 yield event
@@ -123,6 +124,11 @@ async def observe_before_step(
 def came_up_meanwhile(planned: PlannedStep, observed: Membership) -> bool:
     """Tell whether the members that this step starts are up already, and nothing else changed."""
     return isinstance(planned.step, StartMembers) and observed == planned.leaves
+
+
+def is_locked_out(plan: Plan, number: int) -> bool:
+    """Tell whether the step before this one has made the members unreachable for us on purpose."""
+    return number > 1 and Trait.LOCKS_US_OUT in plan.steps[number - 2].step.traits
 
 
 def only_prepares(planned: PlannedStep) -> bool:

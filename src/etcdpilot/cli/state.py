@@ -214,6 +214,9 @@ def take_over(
         source = f"from {clean(name)}"
     taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}
     if chosen.wanted.pods is not None:
+        if this_copy:
+            asyncio.run(workflow.record_identity_of_pods(chosen))
+            source = "from the members"
         told = f"The state {source} is in {chosen.places.whole} now. To see it:"
         call.print_result(taken, Remedy(told, Command("status")))
         return

@@ -47,6 +47,10 @@ class Driver(ABC):
     async def read(self, path: str) -> bytes:
         """A small file. FileNotFoundError if it is missing."""
 
+    @abstractmethod
+    async def cluster_tokens(self, observed: HostObservation) -> Sequence[str]:
+        """Return each `initial-cluster-token` that it runs or is configured with."""
+
     async def snapshot_index(self) -> int:
         """Of its newest raft snapshot; 0 if none is known."""
         return (await self.inspect()).data.snapshot_index

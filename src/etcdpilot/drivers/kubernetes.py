@@ -146,6 +146,10 @@ class KubernetesDriver(PodData):
             raise FileNotFoundError(path)
         return content
 
+    async def cluster_tokens(self, observed: HostObservation) -> Sequence[str]:
+        token = data_of((await self.objects()).settings).get("initial-cluster-token")
+        return [token] if token else []
+
     async def snapshot_index(self) -> int:
         log = "\n".join(await self._log((await self.objects()).pod, SNAPSHOT_LINES))
         return max(map(int, SAVED_SNAPSHOT.findall(log)), default=0)

@@ -1,6 +1,7 @@
 """What local processes and systemd services have in common: both are on a `Host`."""
 
 import posixpath
+import re
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -22,6 +23,9 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.rendering.process_options import running_options
 from etcdpilot.rendering.schedule import timer_unit
+
+# In an env file, a unit or a script: ETCD_INITIAL_CLUSTER_TOKEN="…", --initial-cluster-token=…
+TOKEN = re.compile(r"initial[-_]cluster[-_]token[= ]+[\"']?([^\"'\s\\]+)", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -48,6 +52,12 @@ class HostDriver(Driver):
 
     async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
         return await self._look(question_for(self.wanted, self.member, files))
+
+    async def cluster_tokens(self, observed: HostObservation) -> Sequence[str]:
+        tokens = [token for file in observed.files for token in TOKEN.findall(file.text)]
+        if observed.process is not None:
+            tokens.append(running_options(observed.process).get("initial-cluster-token", ""))
+        return tokens
 
     async def inspect(
         self, texts: Sequence[str] = (), digests: Sequence[str] = (), *, log: bool = False

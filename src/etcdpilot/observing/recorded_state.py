@@ -138,10 +138,13 @@ def without_chain(certificates: str) -> str:
 
 
 def open_connection(
-    wanted: ClusterSpec, state: StateFolder, routes: MemberRoutes | None = None
+    wanted: ClusterSpec,
+    state: StateFolder,
+    routes: MemberRoutes | None = None,
+    borrowed: TlsCredentials | None = None,
 ) -> ClusterConnection:
     """Connections to the members of this cluster file and the previous one, by their first client
-    URL or through a tunnel, with the operator's certificate."""
+    URL or through a tunnel, with the operator's certificate, or else with the `borrowed` one."""
     urls = {
         member.name: member.advertise_client_urls[0] for member in (*wanted.members, *wanted.former)
     }
@@ -156,7 +159,7 @@ def open_connection(
     ]
     connection = ClusterConnection(
         own,
-        credentials(state),
+        credentials(state) or borrowed,
         maybe_plain=plain_before if wanted.encrypted else [*plain_before, *wanted.former_names],
         former_ids=former_ids(state),
         avoided=may_have_missed_a_restore(state, own),

@@ -25,6 +25,11 @@ IN_THE_LAB = {
 }
 
 
+def commands_in(advice: str) -> list[str]:
+    lines = map(str.strip, advice.splitlines())
+    return [line for line in lines if line.startswith(("etcdpilot ", "kubectl "))]
+
+
 class GuidedCluster(Operated):
     def __init__(self, namespace: Namespace, guide: Guide) -> None:
         super().__init__(namespace)
@@ -101,8 +106,7 @@ class GuidedCluster(Operated):
 
     def follow(self, advice: str) -> None:
         """Run every command of this advice."""
-        lines = map(str.strip, advice.splitlines())
-        commands = [line for line in lines if line.startswith(("etcdpilot ", "kubectl "))]
+        commands = commands_in(advice)
         assert commands, advice
         for command in commands:
             self.shell(command)

@@ -126,7 +126,7 @@ def test_a_deleted_state_is_named_and_the_advice_brings_it_back(demo: Operated):
     demo.namespace.kubectl("delete", "secret", "demo-state")
     demo.change(upkeep={"changes-per-day": 7})
     demo.wait("the verdict", lambda: demo.status.get("phase") == "StateLost")
-    assert demo.condition("Available")["status"] == "Unknown"
+    assert demo.condition("Available")["status"] == "True"
     advice = next(x for x in demo.condition("Degraded")["message"].splitlines() if "take-over" in x)
     demo.namespace.shell(advice.replace("FILE", "key.txt"))
     demo.wait_until_healthy()

@@ -98,4 +98,4 @@ def test_a_new_resource_without_its_state_claims_no_outage(demo: Operated):
     demo.namespace.kubectl("delete", "secret", "demo-state")
     demo.namespace.apply(demo.example(**spec))
     status = demo.wait("a round", lambda: demo.status)
-    assert (status["phase"], demo.condition("Available")["status"]) == ("StateLost", "Unknown")
+    assert (status["phase"], demo.condition("Available")["status"]) == ("StateLost", "True")

@@ -7,6 +7,8 @@ enforce the level `restricted`, and the operator has only the rights of its mani
 from __future__ import annotations
 
 import json
+import re
+import shutil
 from collections.abc import Iterator
 
 import pytest
@@ -14,7 +16,7 @@ import yaml
 
 from lab.hosts.installations.operated import OPERATOR, Operated
 from lab.hosts.kubernetes.namespaces import Namespace
-from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, guided_cluster
+from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, commands_in, guided_cluster
 
 
 @pytest.fixture
@@ -27,6 +29,9 @@ def demo(namespace: Namespace, tmp_path_factory: pytest.TempPathFactory) -> Iter
 def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: GuidedCluster):
     demo.install()
     create_the_cluster(demo)
+    with demo.writing():
+        rescue = lose_the_state(demo)
+    create_new_cas(demo, rescue)
     with demo.writing():
         read_the_metrics(demo)
         try_to_work_against_the_operator(demo)
@@ -51,6 +56,32 @@ def create_the_cluster(demo: GuidedCluster) -> None:
     assert demo.type("etcdpilot status").count("https://") == 3
     assert demo.condition("BackupReady")["reason"] == "NotConfigured"
     demo.wait("the events", lambda: demo.events("Step") and demo.events("Healthy"))
+
+
+def lose_the_state(demo: GuidedCluster) -> str:
+    """The spec has no backups yet. Return the last command of the advice."""
+    (warning,) = (each for each in demo.status["warnings"] if each.startswith("spec.backup "))
+    demo.namespace.kubectl("delete", "secret", "demo-state")
+    demo.shell(warning.splitlines()[-1])  # its annotation also starts a round
+    demo.wait("the verdict", lambda: demo.status.get("phase") == "StateLost")
+    assert demo.condition("Available")["status"] == "True"
+    save, _, rescue = commands_in(demo.next_step())
+    diagnosis = demo.run("doctor", code=1)
+    assert rescue in diagnosis and "TLS-010" not in diagnosis
+    assert "verified" in demo.shell(save)
+    return rescue
+
+
+def create_new_cas(demo: GuidedCluster, rescue: str) -> None:
+    cluster_id = demo.status["clusterID"]
+    # Without a terminal to ask on, it ends with the option that confirms.
+    refusal = demo.shell(rescue, code=3)
+    (confirmation,) = re.findall(r"--yes-i-mean \w+", refusal)
+    assert "✗" not in demo.shell(f"{rescue} {confirmation} 2>&1")
+    demo.wait_until_healthy()
+    assert demo.status["clusterID"] == cluster_id
+    assert "spec.backup" in demo.status["acceptedWarnings"]
+    shutil.rmtree(demo.namespace.laptop.folder / "keys")  # the next writer fetches the new ones
 
 
 def read_the_metrics(demo: GuidedCluster) -> None:

@@ -56,6 +56,9 @@ def about_requests(owner):
         entry = status.get("tasks", {}).get(task, {})
         if entry.get("done") != owner.annotation(task) and "setback" not in entry:
             yield "A requested task has not run."
+    if "backup" not in owner.intended:
+        yield from about_missing_backups(owner)
+        return
     stored = {f"{each.parent.name}/{each.stem}" for each in bucket.glob("*/2*.json")}
     if (name := status.get("tasks", {}).get("backup", {}).get("result")) and name not in stored:
         yield "The requested backup is not in the store."
@@ -66,3 +69,10 @@ def about_requests(owner):
     is_expected = is_plain and "BAK-008" not in (owner.annotation("accept") or "")
     if any(each.startswith("BAK-008") for each in status.get("warnings", ())) != is_expected:
         yield "The warning about plain backups is wrong."
+
+
+def about_missing_backups(owner):
+    """Yield objections to the status of a resource whose spec names no store."""
+    is_shown = any(each.startswith("spec.backup ") for each in owner.status.get("warnings", ()))
+    if is_shown == ("spec.backup" in (owner.annotation("accept") or "")):
+        yield "The warning that no backups are taken is wrong."

@@ -50,14 +50,18 @@ def operated_site(workplace=None):
         patch.setattr(store_urls, "_object_store", lambda *_, **__: bucket_of(site))
         patch.setattr(rounds, "confine", lambda *_, **__: None)
         patch.setattr(rounds, "signal", SimpleNamespace(alarm=lambda _: None))
-        patch.setattr(
-            RunRecord, "note", lambda _, event: site.world.controller.record("step", event)
-        )
+        patch.setattr(RunRecord, "note", lambda _, event: show_step(site.world.controller, event))
         for module in (rounds, status_writer):
             patch.setattr(module, "log", lambda text: site.world.controller.record("log", text))
         as_text = lru_cache(1024)(lambda text, real=pods.as_text: real(json.loads(text)))
         patch.setattr(pods, "as_text", lambda document: as_text(json.dumps(document)))  # for speed
         yield site
+
+
+def show_step(controller, event):
+    """A command on a laptop records its steps by itself."""
+    if isinstance(controller, RoundProcess):
+        controller.record("step", event)
 
 
 def bucket_of(site):
@@ -194,13 +198,14 @@ class Owner(User):
         self.check_promises()
 
 
-def owner_of(site, variant):
-    """Return the owner of a healthy cluster that the operator has built."""
+def owner_of(site, variant, *, is_bare=False):
+    """Return the owner of a healthy cluster that the operator has built. `is_bare`: its spec has
+    neither backups nor maintenance."""
     site.variant = variant
-    kind = ("operated", variant)
+    kind = ("operated", variant, is_bare)
     if kind not in site.built:
         folder.put_back(site.home, {})
-        site.stage.enter(world_with_resource(variant), 0)
+        site.stage.enter(world_with_resource(variant, is_bare=is_bare), 0)
         Owner(site).round()
         site.built[kind] = pickle.dumps(site.world), folder.copy_of(site.home)
     world, files = site.built[kind]
@@ -211,7 +216,7 @@ def owner_of(site, variant):
     return owner
 
 
-def world_with_resource(variant):
+def world_with_resource(variant, *, is_bare=False):
     world = World(HOSTS)
     world.kubernetes = AdmittingKubernetes(world, in_pods.NODES)
     backup = {"store": "s3://bucket", "secret": "login", "schedule": "hourly", "keep": {"last": 1}}
@@ -219,11 +224,11 @@ def world_with_resource(variant):
         "members": variant.members,
         "etcd": {"version": variant.release},
         "tls": {"mode": "off" if variant.tls == "off" else "mutual"},
-        "backup": backup,
-        "upkeep": {"automatic": AUTOMATIC, "repair-after": "1s"},
     }
     if variant.tls != "off" and variant.yearly_certificates:
         spec["tls"]["lifetime"] = {"leaf": "1y"}
+    if not is_bare:
+        spec |= {"backup": backup, "upkeep": {"automatic": AUTOMATIC, "repair-after": "1s"}}
     login = dict.fromkeys(
         ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), base64.b64encode(b"x").decode()
     )

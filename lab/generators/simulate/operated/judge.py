@@ -139,6 +139,7 @@ class Judge:
         self.require(said["Degraded"] != "Unknown", "After a round, Degraded is unknown.")
         is_fresh = max(self.backups(), default=0) > self.world.now - 2 * HOUR
         self.require(said["BackupReady"] in ("Unknown", str(is_fresh)), "BackupReady is wrong.")
+        is_fresh = is_fresh or "backup" not in owner.intended  # none is due
         waits = status.get("approval", {}).get("state") == "Waiting"
         self.require(said["ApprovalNeeded"] == str(waits), "ApprovalNeeded is wrong.")
         texts = [text for each in status.get("problems", ()) for text in each.values()]

@@ -83,7 +83,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
             confirm("Carry out these steps?" if on_hosts else stop)
         return
     refused = f"Nothing was changed on {name}."
-    why = "The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member."
+    why = "The keys of its CAs are not here, and a rescue stops every member."
     question = f"This stops {cluster_and_place(context)}."
     confirm_name(context, meant, question=question, refused=refused, why=why)
 

@@ -114,20 +114,6 @@ def destroyed(name: ResourceName) -> StatusProblem:
     )
 
 
-def state_lost(name: ResourceName) -> StatusProblem:
-    return StatusProblem(
-        "StateLost",
-        f"The Secret {name.name}-state is gone.",
-        "The members are left as they are. Without their keys, nothing is backed up or renewed.",
-        Remedy(
-            "If the spec has a `backup.recovery-key`, take the state from the store:",
-            Command("state take-over --decrypt-with FILE"),
-            "Or bring back an export:",
-            Command("state import FILE"),
-        ),
-    )
-
-
 def invalid_spec(error: SpecError, resource: Document) -> StatusProblem:
     """Say what is wrong, and how the cluster is maintained by the last valid spec meanwhile."""
     remedy = (

@@ -3,6 +3,7 @@
 import re
 import shlex
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from etcdpilot.features.operator.requests import WITHOUT_PLAN, read_request
@@ -13,6 +14,7 @@ from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
 
 LONGEST = 2000  # characters of a message
 OWN_WORK = ("apply", "up")
+NEED_STORE = ("backup save", "restore latest", "restore FILE")
 AGAIN = r"(?:un (?:the same |this |the )(?:etcdpilot )?(?:command )?again|epeat the command)"
 WORDING = {
     f"R{AGAIN}": "The operator tries again",
@@ -36,6 +38,8 @@ def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:
     """Return what takes the place of a command, or None if it stays."""
     words = command.without_host().line().removeprefix("etcdpilot ")
     words = words.removesuffix(" --yes")
+    if not name.has_store and words.startswith(NEED_STORE):
+        return Remedy(with_file(command))
     if task := WITHOUT_PLAN.get(words):
         return with_new_value(name, f"{task.annotation}=")
     match command.verb:
@@ -53,6 +57,14 @@ def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:
         request = read_request(words.replace("restore FILE", "restore latest"))
         return with_new_value(name, f"{REQUEST}={request.text} # ")
     return None
+
+
+def with_file(command: Command) -> Command:
+    """Return the command that saves or restores a file, for a spec that names no store."""
+    group, *rest = command.words
+    if group == "restore":
+        return replace(command, words=(group, "FILE", *rest[1:]))
+    return replace(command, words=(group, "save", "FILE"))
 
 
 def with_new_value(name: ResourceName, beginning: str) -> Remedy:

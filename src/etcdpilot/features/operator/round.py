@@ -54,6 +54,7 @@ from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
+from etcdpilot.planning.checks.ownership import lost_state_refusal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETENTION, ROLLOUT
 from etcdpilot.state.restores import begun
@@ -62,6 +63,7 @@ from etcdpilot.workflows.change.applied_retention import cuts_of
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -99,6 +101,7 @@ def attend(report: ResourceReport, folder: Path, image: str) -> RoundResult:
         cluster, invalid = cluster_in_force(report.resource, report.name, folder, image)
     except SpecError as error:
         return leave_alone(report, "Invalid", StatusProblem.of_error("InvalidSpec", error))
+    report.name = replace(report.name, has_store=cluster.wanted.backup is not None)
     try:
         return asyncio.run(Round(report, cluster, image, invalid).run())
     except Exception as error:
@@ -106,14 +109,22 @@ def attend(report: ResourceReport, folder: Path, image: str) -> RoundResult:
         return leave_alone(report, "Unknown", problem)
 
 
-def leave_alone(report: ResourceReport, phase: str, problem: StatusProblem) -> RoundResult:
-    """Nothing is known about the members. A state that comes back wakes no round, so that is looked
-    for."""
+def leave_alone(
+    report: ResourceReport, phase: str, problem: StatusProblem, seen: Status | None = None
+) -> RoundResult:
+    """Report why no member is changed. Nothing is known about them, but what was `seen`.
+
+    A state that comes back wakes no round, so that is looked for.
+    """
     false = ("Progressing", "Available") if phase == "Destroyed" else ("Progressing",)
-    known = (ResourceCondition(kind, False, problem.reason) for kind in false)
-    unseen = sorted({"Available", "BackupReady", "Recording"} - {*false})
+    known = [ResourceCondition(kind, False, problem.reason) for kind in false]
+    if seen is not None:
+        known.append(conditions.available(seen.quorum, seen.alarms))
+    unseen = sorted({"Available", "BackupReady", "Recording"} - {each.type for each in known})
     problems = [problem.document(report.name)]
     fields = {"phase": phase, **conditions.UNSEEN, "nextStep": conditions.message_of(problems[0])}
+    if seen is not None:
+        fields |= conditions.quorum_fields(seen.quorum)
     if phase != "Destroyed":  # no evidence has ended them
         earlier = report.status.get("problems", ())
         problems += (each for each in earlier if each.get("reason") == "UpkeepFailed")
@@ -155,10 +166,7 @@ class Round:
             work = self.work_in_pause() if is_paused(report.resource) else self.work()
             await run_with_status_updates(work, report, self.cluster)
         if obstacle := self.why_gone() or self.not_started:
-            if obstacle.reason != "StateLost":
-                write_warnings(report, self.cluster, ProblemList())
-            await backup_status.list_backups_if_due(report, self.cluster)
-            return leave_alone(report, obstacle.reason, obstacle)
+            return await self.publish_obstacle(obstacle)
         is_settled = await self.publish() and not self.waits_for
         due_in = ENDPOINT_SECONDS if expects_endpoints(report.status, datetime.now(UTC)) else inf
         if is_paused(report.resource):
@@ -169,6 +177,17 @@ class Round:
         return RoundResult(
             is_settled, self.changed or self.retries or self.diagnosed is not None, due_in=due_in
         )
+
+    async def publish_obstacle(self, obstacle: StatusProblem) -> RoundResult:
+        """Write the status of a cluster that has no state. Members that lost it are still asked."""
+        seen = None
+        if obstacle.reason == "StateLost":
+            async with self.cluster.open() as context:
+                seen = await status_of_cluster(context)
+        else:
+            write_warnings(self.report, self.cluster, ProblemList())
+        await backup_status.list_backups_if_due(self.report, self.cluster)
+        return leave_alone(self.report, obstacle.reason, obstacle, seen)
 
     async def work_in_pause(self) -> None:
         """Change no member, but keep the status true, and take a backup that is asked for."""
@@ -352,7 +371,9 @@ class Round:
         is_destroyed = approval is not None and approval.request.startswith(DESTROY)
         api, own = self.report.api, f"{CLUSTER_LABEL}={name.name}"
         if api.blocking(api.list(STATEFUL_SET, name.namespace, labels=own)):
-            return conditions.state_lost(name)
+            return StatusProblem.of_error(
+                "StateLost", lost_state_refusal(self.cluster.wanted).error
+            )
         has_existed = is_destroyed or "clusterID" in self.report.status
         return conditions.destroyed(name) if has_existed else None
 

@@ -10,12 +10,13 @@ from datetime import UTC, datetime
 from etcdpilot.features.operator.conditions import MOST_PROBLEMS
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.backups import FORK_ADVICE, Backups
 from etcdpilot.model.reports.maintenance import Trouble, UpkeepRecord
 from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList, is_named
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED
@@ -23,6 +24,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 AFTER_NAME = " — "
 BY_ANNOTATION = f"the annotation {ACCEPT}"
+NO_BACKUPS = "spec.backup"
 NOT_RECORDING, UNKNOWN_SIGNER, MAY_BE_FORK = "BAK-005", "BAK-009", "BAK-020"
 
 
@@ -64,14 +66,14 @@ def write_warnings(
         troubles = [each for each in troubles if each.code != NOT_RECORDING]
     if backups and backups.signers:
         troubles = [with_signers(each, backups.signers, report.name) for each in troubles]
-    troubles += recovery_gaps(cluster)
+    troubles += recovery_gaps(cluster, report.name)
     if backups:
         troubles += left_after_recovery(report, backups)
     troubles += (warning(f"spec.{each.path}", each.what) for each in cluster.warnings)
     accepted = {each.key for each in problems.accepted}
     accepted |= {each.key for each in troubles if is_accepted(each, report)}
     texts = [text_of(each, report) for each in troubles if each.key not in accepted]
-    known = set(map(name_of, report.status.get("warnings", ())))
+    known = set(map(name_of, (*report.first_warnings, *report.status.get("warnings", ()))))
     report.write(
         {
             "warnings": texts[:MOST_PROBLEMS] or None,
@@ -112,10 +114,11 @@ def with_signers(trouble: Trouble, signers: Sequence[str], name: ResourceName) -
     return replace(trouble, why=why, remedy=remedy)
 
 
-def recovery_gaps(cluster: SelectedCluster) -> Iterator[Trouble]:
+def recovery_gaps(cluster: SelectedCluster, name: ResourceName) -> Iterator[Trouble]:
     """Report what the spec lacks to bring a deleted namespace back with its CAs."""
     backup = cluster.wanted.backup
     if backup is None:
+        yield no_backups(cluster.wanted, name)
         return
     if not backup.recovery_key and cluster.wanted.issues_certificates:
         yield warning(
@@ -131,6 +134,19 @@ def recovery_gaps(cluster: SelectedCluster) -> Iterator[Trouble]:
             "If the namespace is lost, the operator takes the CAs only from a signed backup.",
             "Write a public key of age or SSH there.",
         )
+
+
+def no_backups(wanted: ClusterSpec, name: ResourceName) -> Trouble:
+    why = "If the namespace or the volumes are lost, so is the data."
+    if wanted.issues_certificates:
+        why += f" The keys of the CAs are only in the Secret {name.name}-state."
+    remedy = Remedy(
+        "Add the section `backup`, with a `store` and a `recovery-key`:",
+        name.kubectl("edit"),
+        "Or accept this, if the data can be lost:",
+        Command("upkeep accept {}", NO_BACKUPS),
+    )
+    return warning(NO_BACKUPS, "No backups are taken.", why, remedy)
 
 
 def left_after_recovery(report: ResourceReport, backups: Backups) -> Iterator[Trouble]:

@@ -51,6 +51,7 @@ class ResourceReport:
 
     def __post_init__(self) -> None:
         self.announced: list[Document] = list(self.status.get("problems", ()))
+        self.first_warnings: tuple[str, ...] = tuple(self.status.get("warnings", ()))
 
     @property
     def status(self) -> dict[str, Any]:

@@ -36,11 +36,13 @@ ANNOTATIONS = (PAUSED, REQUEST, APPROVE, ACCEPT, *(each.annotation for each in O
 
 @dataclass(frozen=True, slots=True)
 class ResourceName:
-    """`context`: of the kubeconfig, if it is not the current one."""
+    """`context`: of the kubeconfig, if it is not the current one. `has_store`: without one in
+    its spec, no annotation can take or restore a backup."""
 
     namespace: str
     name: str
     context: str = ""
+    has_store: bool = True
 
     @property
     def key(self) -> str:

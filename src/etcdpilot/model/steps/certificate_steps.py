@@ -70,9 +70,13 @@ class AdvanceCaRotation(KeepsMembership):
     names: tuple[str, ...]
     to: RotationPhase
 
-    traits = Trait.SIGNS
     hosts = ()
     effects = NO_EFFECT
+
+    @property
+    def traits(self) -> Trait:
+        is_sudden = self.to is RotationPhase.RESCUING
+        return Trait.SIGNS | (Trait.LOCKS_US_OUT if is_sudden else Trait.NONE)
 
     def __str__(self) -> str:
         match self.to:

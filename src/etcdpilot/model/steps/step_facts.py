@@ -28,6 +28,7 @@ class Trait(Flag):
     HARMLESS = auto()  # keeps the cluster running as agreed, so the user is not asked again for it
     ONLY_REQUESTS = auto()  # it asks the members that answer, and needs no access to their hosts
     SIGNS = auto()  # always needs the key of a CA
+    LOCKS_US_OUT = auto()  # members that run no longer accept our certificate afterwards
     INSTALLS = auto()  # puts files or binaries on the hosts of members
     STARTS = auto()  # a new etcd process runs afterwards
     RESTARTS = auto()  # a running member ends, and must come back with its data

@@ -176,14 +176,14 @@ def collect_file(
 
     is_peer = purpose is Purpose.PEER
     key = host.file(key_path(member, path, given_role, inputs.wanted))
+    paths = inputs.wanted.certificate_paths(member)
+    bundle = host.file(paths.peer_ca if is_peer else paths.client_ca)
+    trusted = bundle.text.encode() if bundle else b""
     if given_role:
-        paths = inputs.wanted.certificate_paths(member)
-        bundle = host.file(paths.peer_ca if is_peer else paths.client_ca)
-        trusted = bundle.text.encode() if bundle else b""
         matches = given_key_matches(member, given_role, key, there, inputs)
     else:
         authority = peer_authority(inputs.wanted) if is_peer else client_authority(inputs.wanted)
-        trusted = inputs.trusted(authority)
+        trusted = inputs.trusted(authority) or trusted  # a lost state has no CA to compare with
         matches = key_match(facts, key, inputs.recorded)
     urls = member.advertise_peer_urls if is_peer else member.advertise_client_urls
     use = replace(
@@ -241,12 +241,14 @@ def collect_bundle(
         for name in authorities
         for kept in inputs.recorded.trusted(name)
     }
+    use = CertificateContext(f"{place} {path}", inputs.issuer)
     for facts in inside:
         if kept := wanted.get(facts.fingerprint):
-            use = CertificateContext(f"{place} {path}", inputs.issuer)
             yield CollectedCertificate(
                 place, path, kept.name, used_by, facts, use=use, trusted=True
             )
+        elif not inputs.recorded.authorities:  # a lost state cannot call any CA foreign
+            yield CollectedCertificate(place, path, "authority", used_by, facts, use=use)
         else:
             foreign = CollectedCertificate(place, path, "authority", used_by, facts, trusted=False)
             yield replace(foreign, findings=(unknown_authority(place, path, facts),))

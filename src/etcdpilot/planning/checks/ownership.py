@@ -222,6 +222,8 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
     from etcdpilot.planning.checks.outdated import THIS_COPY
 
     wanted = inputs.wanted
+    if platform_of(wanted).state_place():
+        return lost_state_refusal(wanted, names)
     hosts = "The host of" if len(names) == 1 else "The hosts of"
     from_backup = Remedy(
         "Or take it from the newest backup, with the recovery key:",
@@ -234,19 +236,6 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
         without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
         if advice_to_free_hosts(inputs, names):  # that would bring a destroyed cluster back
             without = Remedy()
-    if state_place := platform_of(wanted).state_place():
-        return Refusal(
-            f"The members of {wanted.name} exist, but {state_place} does not have their state.",
-            "It was deleted or replaced. Members that run are not affected.",
-            Remedy(
-                "Import your copy of the state:",
-                Command("state import FILE"),
-                from_backup if wanted.backup and wanted.backup.recovery_key else "",
-                without if wanted.issues_certificates else "",
-            ),
-            "I1",
-            members=names,
-        )
     return Refusal(
         f"{hosts} {listed(names)} {'has' if len(names) == 1 else 'have'} a cluster {wanted.name} that was created with "
         "another state directory.",
@@ -260,6 +249,38 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
             without,
             advice_to_free_hosts(inputs, names),
         ),
+        "I1",
+        members=names,
+    )
+
+
+def lost_state_refusal(wanted: ClusterSpec, names: tuple[str, ...] = ()) -> Refusal:
+    """Build the refusal for members whose platform has lost the only state, with each way back."""
+    from etcdpilot.planning.checks.outdated import THIS_COPY
+
+    ways: list[Advice | Command] = []
+    if wanted.auth is None:  # otherwise the login for a snapshot was in the state
+        ways += ("First save a snapshot:", Command("backup save FILE"))
+    if wanted.backup and wanted.backup.recovery_key:
+        ways += (
+            "Take the state from the newest backup, with the recovery key:",
+            Command("state take-over --decrypt-with FILE"),
+        )
+    ways += ("If you have an export of the state, import it:", Command("state import FILE"))
+    if wanted.issues_certificates:
+        ways += (
+            "Without a copy, create new CAs. All members restart together, and keep their data. "
+            "Clients need new certificates:",
+            Command("pki rescue --new-ca"),
+        )
+    else:
+        ways += ("Without a copy, read the state from the members. None restarts:", THIS_COPY)
+    place = platform_of(wanted).state_place()
+    return Refusal(
+        f"The members of {wanted.name} exist, but {place} does not have their state.",
+        "It was deleted or replaced. Members keep running, but nothing is backed up, renewed or "
+        "repaired.",
+        Remedy(*ways),
         "I1",
         members=names,
     )

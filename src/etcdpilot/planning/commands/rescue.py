@@ -42,6 +42,7 @@ from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.services import newer_bundle
 
 DARK = "certificates are not valid any more"
+NEW_CAS = "the CAs are replaced"
 WITHOUT: OptOuts = {
     "stopped majority": "Their certificates are not valid, or their CA is lost. They get a quorum "
     "with new ones only if all start again."
@@ -124,13 +125,14 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
         yield AdvanceCaRotation(names, RotationPhase.RESCUING)
     elif why := operator_due(inputs):
         yield IssueOperatorCertificate(why)
+    because = NEW_CAS if begins or under_way else DARK
     running = [name for name in rescued(inputs) if observed.reachable[name].runs]
     if stopping := tuple(name for name in running if name in files or newer_bundle(inputs, name)):
-        yield StopMembers(stopping, because=DARK)
+        yield StopMembers(stopping, because=because)
     if adopted := tuple(name for name in files if is_untouched(wanted, observed.reachable[name])):
         yield InstallBinaries(adopted, str(wanted.version))
     if files:
-        yield WriteFiles(tuple(files.items()), because=DARK)
+        yield WriteFiles(tuple(files.items()), because=because)
     lost = lost_data(inputs)
     silent = tuple(
         name

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
@@ -25,7 +25,7 @@ from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, root_without_file
-from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, LAST_BACKUP, Identity
+from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, CLIENT_CA, LAST_BACKUP, Identity
 from etcdpilot.workflows.context.machines import former_machines, with_kept_timers
 from etcdpilot.workflows.context.state_places import state_of
 
@@ -186,7 +186,8 @@ async def open_through(
 
         await copy_certificates(wanted, state)
     await hosts.routes.open(may_run=may_run(wanted, state))
-    connection = open_connection(wanted, state, hosts.routes)
+    borrowed = await borrowed_credentials(wanted, state, hosts)
+    connection = open_connection(wanted, state, hosts.routes, borrowed)
     context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)
     try:
         yield context
@@ -196,6 +197,22 @@ async def open_through(
         raise
     finally:
         await context.connection.close()
+
+
+async def borrowed_credentials(
+    wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts
+) -> TlsCredentials | None:
+    """If the state of pods is lost, return the certificate of a member, as `--pods` would use it.
+
+    Its Secret lay beside that of the state, so this needs no further right. It is never recorded.
+    """
+    if wanted.pods is None or not wanted.encrypted:
+        return None
+    if state.read(CLIENT_CA) is not None or state.authorities():
+        return None
+    from etcdpilot.observing.lost_state import credentials_of_members
+
+    return await credentials_of_members(wanted, hosts)
 
 
 def may_run(wanted: ClusterSpec, state: StateFolder) -> bool:

@@ -81,11 +81,18 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
 async def may_have_hidden_fault(status: Status, context: ClusterContext) -> bool:
     """Tell whether a cluster that answers well may have closed ports, or may lose or lack data."""
     return (
-        await has_faulty_route(context)
+        has_lost_its_secret(status, context)
+        or await has_faulty_route(context)
         or await may_lack_data(status, context)
         or runs_on_deleted_data(context)
         or await has_faulty_objects(status, context)
     )
+
+
+def has_lost_its_secret(status: Status, context: ClusterContext) -> bool:
+    """Tell whether members in pods answer, although their state is gone."""
+    has_members = context.wanted.pods is not None and not status.is_missing
+    return has_members and context.state.identity() is None
 
 
 async def has_faulty_route(context: ClusterContext) -> bool:

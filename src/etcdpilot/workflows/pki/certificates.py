@@ -149,7 +149,7 @@ async def recover_identity(context: ClusterContext) -> None:
     from etcdpilot.observing.lost_state import identity_of_hosts
 
     inputs = await planning_input.look(context)
-    if found := identity_of_hosts(context.wanted, inputs.observed):
+    if found := await identity_of_hosts(context.wanted, inputs.observed, context.hosts):
         context.state.assume(IDENTITY, found)
 
 

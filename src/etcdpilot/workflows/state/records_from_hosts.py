@@ -69,7 +69,7 @@ async def catch_up(
     observed = (await planning_input.look(context)).observed
     has_its_cas = await keep_trusted_authorities(context, state, tell)
     if newest is not None or has_its_cas:
-        take_identity(context, state, observed, newest)
+        await take_identity(context, state, observed, newest)
     if newest is not None:
         take_machines(context, state, observed)
         for kind in PASSING if newest.parts else ():
@@ -81,7 +81,7 @@ async def catch_up(
 async def assume_identity(context: ClusterContext) -> None:
     """For a state that has none."""
     inputs = await planning_input.look(context)
-    if identity := identity_of_hosts(context.wanted, inputs.observed):
+    if identity := await identity_of_hosts(context.wanted, inputs.observed, context.hosts):
         context.state.assume(records.IDENTITY, identity)
     elif context.state.identity() is None:
         raise SpecError(
@@ -111,7 +111,7 @@ def take_cluster_id(context: ClusterContext, state: LockedState, newest: Generat
         state.write(records.IDENTITY, replace(before, cluster_id=present))
 
 
-def take_identity(
+async def take_identity(
     context: ClusterContext, state: LockedState, observed: Observation, newest: Generation | None
 ) -> None:
     """The token and the IDs, which a restore or a recovery has replaced. Hosts that have missed it
@@ -125,7 +125,7 @@ def take_identity(
     counted = Counter(each for each in ids.values() if each not in former)
     present = max(counted, key=lambda x: (x != before.cluster_id, counted[x]), default="")
     hosts = tuple(each for each in observed.hosts if ids.get(each[0]) == present)
-    if identity := identity_of_hosts(wanted, replace(observed, hosts=hosts)):
+    if identity := await identity_of_hosts(wanted, replace(observed, hosts=hosts), context.hosts):
         state.write(records.FORMER, tuple(former.values()))
         if identity.cluster_id != before.cluster_id:
             note_former(state, before, context.clock.now().isoformat())

@@ -36,7 +36,11 @@ from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
-from etcdpilot.workflows.state.records_from_hosts import catch_up, trusted_by_members
+from etcdpilot.workflows.state.records_from_hosts import (
+    assume_identity,
+    catch_up,
+    trusted_by_members,
+)
 from etcdpilot.workflows.state.share import share, shared_records
 from etcdpilot.workflows.state.stored_states import (
     StateRequest,
@@ -133,8 +137,16 @@ def require_own_copy(chosen: SelectedCluster) -> None:
         raise refusal_by(operation, chosen.wanted.name).error
     if chosen.wanted.issues_certificates:  # otherwise the hosts can tell what is needed
         require_records(chosen, "There is no state on this machine to take over with.")
-    if chosen.wanted.pods is not None:
+    if chosen.wanted.pods is not None and StateFolder(chosen.state).identity() is not None:
         raise nothing_to_take_over(chosen.places)
+
+
+async def record_identity_of_pods(chosen: SelectedCluster) -> None:
+    """Begin a lost state again. Without CAs of its own, the members have all that it needs."""
+    with locked(StateFolder(chosen.state), COMMAND, SystemClock().now()) as state:
+        async with open_cluster(chosen.wanted, state) as opened:
+            await assume_identity(opened)
+            state.keep_assumed()
 
 
 async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None]) -> None:
