@@ -13,6 +13,7 @@ from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site, pid
 from lab.support.etcd_versions import all_versions, every_line
 from lab.support.extent import LONG, only_long
+from tests.hosts.member_snapshots import finished_snapshots
 
 pytestmark = pytest.mark.timeout(400)
 CLASSIC = [each.version for each in all_versions() if each.version in ("3.4.23", "3.5.30")]
@@ -51,7 +52,7 @@ def listed(site: Site) -> list[dict[str, object]]:
 
 @pytest.mark.parametrize("version", RUN)
 def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) -> None:
-    site.init(etcd=version).apply()
+    site.init(etcd=version).set_sections("backup: {on-members: false}\n").apply()
     section = (
         f"backup:\n  store: file://{site.folder}/store\n  on-members: {{directory: {THERE}}}\n"
     )
@@ -67,6 +68,8 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
     for host in site.lab.hosts:
         assert host.output_of("systemctl is-enabled etcd-backup.timer").strip() == "enabled"
         assert host.show("etcd-backup.timer", "ActiveState") == "active"
+        (first,) = finished_snapshots(host, THERE)
+        host.run(f"rm {first}*")  # all members have taken it in the same second
     save_there(site)
     assert len(site.json_output("backup", "collect")["kept"]) == 3
     assert {each["member"] for each in listed(site)} == {"etcd-0", "etcd-1", "etcd-2"}
@@ -110,14 +113,14 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
     )
     found = site.run("doctor", "-o", "json", code=None).stdout
     assert "journalctl -u etcd-backup.service" in found
-    assert "would begin with this step: configure etcd-0" in found
+    assert "would begin with this step: install the timer for snapshots on etcd-0" in found
     assert "start etcd-backup.timer on etcd-0\n" in site.run("apply", "--yes").stdout
     for host in site.lab.hosts:
         assert host.show("etcd-backup.timer", "ActiveState") == "active"
         assert "00/6:00:00" in host.show("etcd-backup.timer", "TimersCalendar")
     assert site.has_nothing_to_do() and [pid(host) for host in site.lab.hosts] == processes
     site.run("backup", "schedule", "--on-members", "--remove", "--yes")
-    assert "on-members" not in site.file.read_text() and site.has_nothing_to_do()
+    assert "on-members: false" in site.file.read_text() and site.has_nothing_to_do()
     for host in site.lab.hosts:
         assert host.show("etcd-backup.timer", "ActiveState") == "inactive"
         assert (

@@ -15,6 +15,7 @@ from lab.support.commits import unpack
 from lab.support.extent import LONG, only_long
 from tests.hosts.broken_cluster import USUAL, files_of
 from tests.hosts.host_option import run_there, selecting
+from tests.hosts.member_snapshots import finished_snapshots, take_snapshot
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.tutorial_cluster import KEYS
 from tests.released.copies import PLACE, copy_record
@@ -49,15 +50,18 @@ def test_a_cluster_of_a_release_needs_no_restart(lab, tmp_path, release, variant
     if variant != "as init writes it":
         before, _, rest = site.edit(FLAGS).file.read_text().partition(TLS)
         site.write(before + "tls: {mode: off}\n" + rest[rest.index("\nmembers:") :])
+        site.set_sections("backup: {on-members: {keep: 3}}\n")
     released("plan", "--out", "plan.json")
-    assert "--yes" in site.run("apply", "plan.json", code=3).stderr  # it would be carried out
+    assert "out of date" in site.run("apply", "plan.json", code=4).stderr  # today's timers differ
     released("apply", "--yes")
-    released("backup", "schedule", "--on-members", "--yes")
+    if variant != "as init writes it":
+        released("backup", "schedule", "--on-members", "--yes")
     processes = [pid(host) for host in lab.hosts]
     steps = [each["step"] for each in site.json_output("plan")["steps"]]
-    assert set(steps) <= {"WriteFiles", "EnableTimers"}, steps
+    assert set(steps) <= {"WriteFiles", "StartTimers"}, steps
     site.apply()
     assert site.has_nothing_to_do() and site.healthy()
+    take_snapshot(lab.hosts[0])
     assert [pid(host) for host in lab.hosts] == processes
     if variant == "as init writes it" and release in WITH_BINARIES_IN_LIB:
         moves_its_binaries_at_a_restart(site)
@@ -79,6 +83,21 @@ def moves_its_binaries_at_a_restart(site: Site) -> None:
     site.run("destroy", "--yes-i-mean", "prod")
     for host in site.lab.hosts:
         assert host.output_of("ls -d /usr/local/*/etcd* 2>/dev/null || :") == ""
+
+
+@only_long
+def test_a_cluster_of_a_release_with_auth_gets_its_snapshots_and_keeps_the_rest(lab, tmp_path):
+    lab.clean(1)
+    (host,) = lab.hosts
+    tree = unpack(LATEST, tmp_path / "release") or pytest.skip(NO_HISTORY)
+    site = Site(lab, tmp_path / "site").init().set_sections("auth: {users: [{name: app}]}\n")
+    released = [sys.executable, "-m", "etcdpilot", "apply", "--yes"]
+    lab.controller(released, cwd=site.folder, env={"PYTHONPATH": str(tree / "src")})
+    certificates = "sha256sum /etc/etcd/tls/peer* /etc/etcd/tls/server*"
+    before = pid(host), host.output_of(certificates)
+    site.apply()
+    assert len(finished_snapshots(host)) == 1 and site.has_nothing_to_do()
+    assert (pid(host), host.output_of(certificates)) == before
 
 
 @pytest.mark.timeout(600)

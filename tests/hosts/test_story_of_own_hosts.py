@@ -22,6 +22,7 @@ from lab.hosts.perimeter import only_ssh
 from lab.support.etcd_versions import Etcd, all_versions
 from lab.support.extent import only_long
 from tests.hosts.host_option import problems
+from tests.hosts.member_snapshots import finished_snapshots, take_snapshot
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.rotated_ca import assert_old_ca_refused
 from tests.hosts.story import Ledger, Reader
@@ -63,6 +64,7 @@ def live_through_all_stages(reader: Reader, ledger: Ledger) -> None:
     ):
         stage(reader, ledger)
         ledger.check(stage.__name__)
+        take_snapshot(ledger.hosts[1])
     assert reader.site.has_nothing_to_do() and reader.site.healthy()
 
 
@@ -98,6 +100,7 @@ def build(reader: Reader, ledger: Ledger) -> None:
     reader.follow("deploy/hosts", "etcdpilot check hosts")
     reader.follow("deploy/hosts", "etcdpilot apply")
     assert running_releases(ledger) == {FIRST_RELEASE}
+    assert all(len(finished_snapshots(host)) == 1 for host in ledger.hosts)
     assert "no steps" in reader.follow("deploy/hosts", "etcdpilot apply --dry-run")
 
 

@@ -134,6 +134,8 @@ def test_no_backup_is_offered_if_there_is_none(begin):
     shutil.rmtree(user.site.home / "backups" / user.site.read()["name"])
     for note in user.site.state.glob("*backup*.json"):
         note.unlink()
+    for host in user.world.machines.values():
+        host.files = {path: file for path, file in host.files.items() if "/var/backups" not in path}
     wipe(user, 0, 1, 2)
     result = user.type("repair --yes")
     assert result.code == 1 and "--backup FILE" in result.text, result.text

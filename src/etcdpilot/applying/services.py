@@ -254,15 +254,20 @@ async def disable(step: DisableService, context: StepContext) -> None:
 
 
 async def start_timers(step: StartTimers, context: StepContext) -> None:
-    await gather_all(*(start_timer_on(name, step.timer, context) for name in step.members))
+    await gather_all(*(start_timer_on(name, step, context) for name in step.members))
 
 
-async def start_timer_on(name: str, timer: str, context: StepContext) -> None:
-    """Start a timer now and at every boot."""
+async def start_timer_on(name: str, step: StartTimers, context: StepContext) -> None:
+    """Start a timer now and at every boot.
+
+    Enabling it comes last, because only then does the next plan leave this step out.
+    """
     host, member = await context.hosts.ssh(name), context.wanted.machine(name)
     await host.require_of_root(script_path(member), f"{member.paths.bin}/etcdctl")
-    await host.enable(timer)
-    await host.start(timer)
+    if step.takes_first:
+        await host.start(step.timer.removesuffix(".timer"))
+    await host.start(step.timer)
+    await host.enable(step.timer)
 
 
 async def stop_timers(step: StopTimers, context: StepContext) -> None:

@@ -46,7 +46,7 @@ from etcdpilot.model.spec.cluster import (
 )
 from etcdpilot.model.spec.given import GivenFiles, requested_files
 from etcdpilot.model.spec.shared_state import SharedStateSpec
-from etcdpilot.model.state.retention import snapshots_per_member
+from etcdpilot.model.state.retention import with_member_retention
 
 DISTINGUISHED = ("C", "ST", "L", "O", "OU")
 
@@ -133,7 +133,6 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> BackupSpec:
     """The settings for backups. Paths on this machine are relative to the folder of the cluster
     file."""
     second = backup.second
-    own_backups = backup.on_members or schema.OnMembersSection()
     schedule = backup.schedule or "daily"
     counts = backup.keep.model_dump(exclude_none=True) if backup.keep else {}
     keep = RetentionPolicy(**counts) if counts else None
@@ -151,14 +150,18 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> BackupSpec:
         recovery_key=backup.recovery_key or "",
         keep=keep,
         stream=StreamSpec(backup.stream.keep or StreamSpec().keep) if backup.stream else None,
-        on_members=OnMembers(
-            directory=own_backups.directory or "",
-            schedule=own_backups.schedule or schedule,
-            keep=snapshots_per_member(own_backups.keep, keep, own_backups.schedule or schedule),
-            scheduled=backup.on_members is not None,
-            keeps_periods=not (own_backups.keep or (keep and keep.last)),
-        ),
+        on_members=fill_on_members(backup.on_members, schedule, keep),
     )
+
+
+def fill_on_members(
+    section: schema.OnMembersSection | None, schedule: str, keep: RetentionPolicy | None
+) -> OnMembers:
+    """Only a section that is written follows `schedule`, which may be meant for another timer."""
+    if section is None or section.is_off:
+        return with_member_retention(OnMembers(is_off=section is not None), None, keep)
+    written = OnMembers(section.directory or "", section.schedule or schedule, scheduled=True)
+    return with_member_retention(written, section.keep, keep)
 
 
 def fill_state(state: StateSection, folder: str) -> SharedStateSpec:

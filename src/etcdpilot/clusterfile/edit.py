@@ -391,4 +391,4 @@ def _as_read(setting: object) -> Any:
         return {key: _as_read(inner) for key, inner in setting.items()}
     if isinstance(setting, tuple | list):
         return [_as_read(each) for each in setting]
-    return str(setting)
+    return str(setting).lower() if isinstance(setting, bool) else str(setting)

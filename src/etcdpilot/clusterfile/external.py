@@ -66,5 +66,5 @@ def check_external(value: dict[str, Any], file: schema.ClusterFile, report: Repo
     if access.password_file and not access.user:
         report.error(("access", "password-file"), "needs a user")
     check_upkeep(file.upkeep, HostKind.EXTERNAL, report)
-    if file.backup and file.backup.on_members:
+    if file.backup and file.backup.on_members and not file.backup.on_members.is_off:
         report.error(("backup", "on-members"), "needs hosts that etcdpilot manages; remove it")

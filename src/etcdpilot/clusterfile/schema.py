@@ -4,7 +4,7 @@
 descriptions are also used in the JSON schema for editors, and in the reference.
 """
 
-from typing import Annotated, Literal
+from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
@@ -364,19 +364,32 @@ class KeepSection(Section):
 
 
 class OnMembersSection(Section):
-    """Snapshots that each member takes of itself (`backup schedule --on-members`). `backup collect`
-    fetches them."""
+    """Snapshots that each member takes of itself. Members that etcdpilot has installed on hosts
+    take one every day, unless the file says `on-members: false`."""
+
+    is_off: ClassVar[bool] = False
 
     directory: OwnDirectory | None = optional(
         "Directory on the hosts. Default: /var/backups/etcd/NAME."
     )
     schedule: Annotated[str, AfterValidator(plain_schedule)] | None = optional(
-        "Default: the value of `backup.schedule`."
+        "Default: the value of `backup.schedule`, or daily."
     )
     keep: Count | None = optional(
-        "How many snapshots stay on each host. Default: `backup.keep.last`. Without that, one for each period of the "
-        "schedule, as many as `backup.keep` says or 7, and all of the last hour."
+        "How many snapshots stay on each host, if there is room. Default: `backup.keep.last`. Without that, one for each "
+        "period of the schedule and for each month, as many as `backup.keep` says. Without it, 7 and 12."
     )
+
+
+class NoneOnMembers(OnMembersSection):
+    """What `on-members: false` is read as."""
+
+    is_off: ClassVar[bool] = True
+
+
+def as_on_members(value: object) -> object:
+    """Unlike a missing section, `false` turns the default off."""
+    return NoneOnMembers() if read_flag(value) is False else as_switch(value)
 
 
 def as_switch(value: object) -> object:
@@ -413,7 +426,7 @@ class BackupSection(StoreSection):
         "Public key from `etcdpilot state new-key`, or one of age or SSH. Each backup then includes an encrypted copy "
         "of the state directory. If this machine is lost, another one can manage the cluster with this copy."
     )
-    on_members: OnMembersSection | None = None
+    on_members: Annotated[OnMembersSection | None, BeforeValidator(as_on_members)] = None
     stream: Annotated[StreamSection | None, BeforeValidator(as_switch)] = None
 
 

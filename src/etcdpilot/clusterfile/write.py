@@ -150,6 +150,7 @@ tls:
   profile: per-member                    # each member has its own keys
   key: ecdsa-p256
   lifetime: {{ca: 10y}}                    # certificates last as long as their CA
+# Each member takes a daily snapshot on its host, unless `backup.on-members` is false.
 {backup}
 # `host` is the address for SSH. If members and clients use another one,
 # add `address` or `interface`.

@@ -229,6 +229,11 @@ def has_expired(evidence: ClusterEvidence) -> bool:
     return any(each.severity is Severity.CRITICAL for each in expiries)
 
 
+def snapshots_without_login(evidence: ClusterEvidence) -> Iterator[Finding]:
+    if evidence.desired and (missing := evidence.desired.missing_snapshots):
+        yield Finding.warning("BAK-003", CLUSTER, missing.what, "", Remedy(missing.command))
+
+
 def shared_zone(evidence: ClusterEvidence) -> Iterator[Finding]:
     zones = evidence.desired.zones if evidence.desired else ()
     return shared_places(evidence, zones, "zone", "{members} are in one zone ({place}).")
@@ -344,6 +349,7 @@ RULES = (
     watches_without_access,
     backups,
     backup_stores,
+    snapshots_without_login,
     *backup_stream.RULES,
     shared_zone,
     weak_hardware,

@@ -22,7 +22,7 @@ def written(setting: Setting, style: str | None = None) -> str:
     if isinstance(setting, tuple):
         return "[" + ", ".join(map(plain_or_quoted, setting)) + "]"
     if isinstance(setting, int):
-        return str(setting)
+        return str(setting).lower()  # also true and false
     if style == "'":
         return "'" + setting.replace("'", "''") + "'"
     return json.dumps(setting, ensure_ascii=False) if style == '"' else plain_or_quoted(setting)

@@ -11,10 +11,10 @@ from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import Platform
-from etcdpilot.rendering.certificate_files import files_owner
+from etcdpilot.rendering.certificate_files import files_owner, snapshot_pair
 from etcdpilot.rendering.guard import guard_path, guard_text
 from etcdpilot.rendering.marker import generation_path
-from etcdpilot.rendering.schedule import enabled_timer, member_schedule
+from etcdpilot.rendering.schedule import enabled_timer, former_script_path, member_schedule
 
 
 class HostPlatform(Platform):
@@ -29,8 +29,11 @@ class HostPlatform(Platform):
         paths = (file.path for file in (*own, *member_schedule(self.wanted, member)))
         others = (
             enabled_timer(member),
+            former_script_path(member),
             member.paths.env_file,
             generation_path(self.wanted, member),
+            # It stays on the host when `auth` or the snapshots are turned off.
+            *(snapshot_pair(self.wanted, member) if self.wanted.issues_certificates else ()),
         )
         return tuple(dict.fromkeys((*paths, *others)))
 

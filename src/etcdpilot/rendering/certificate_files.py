@@ -42,7 +42,12 @@ def certificate_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, 
         return given_files(spec, member, provided)
     if not spec.tls.issuer.installs_files:
         return installed_files(spec, member)
-    return (*authority_files(spec, member), *leaf_files(spec, member), *client_files(spec, member))
+    return (
+        *authority_files(spec, member),
+        *leaf_files(spec, member),
+        *client_files(spec, member),
+        *snapshot_files(spec, member),
+    )
 
 
 def with_certificates(spec: ClusterSpec) -> ClusterSpec:
@@ -92,10 +97,31 @@ def client_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ...]:
     return pair(spec, member, cert, key, wanted, key_owner=files_owner(spec, member))
 
 
+def snapshot_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ...]:
+    """The certificate with which the host's timer logs in. Only root can read its key."""
+    if not spec.has_snapshot_certificate:
+        return ()
+    wanted = leaf(spec, client_authority(spec), Purpose.CLIENT, ROOT, ())
+    cert, key = snapshot_pair(spec, member)
+    return (
+        FileSpec(cert, 0o644, "root", LeafCertificate(wanted, is_optional=True)),
+        FileSpec(key, 0o600, "root", LeafKey(cert)),
+    )
+
+
 def client_pair(spec: ClusterSpec, member: MemberSpec) -> tuple[str, str]:
-    """The paths of the client certificate and its key. They are named like the others: client.crt
+    return pair_named(spec.tls.client_file, spec, member)
+
+
+def snapshot_pair(spec: ClusterSpec, member: MemberSpec) -> tuple[str, str]:
+    stem = "snapshots-root" if spec.tls.client_file == "snapshots" else "snapshots"
+    return pair_named(stem, spec, member)
+
+
+def pair_named(name: str, spec: ClusterSpec, member: MemberSpec) -> tuple[str, str]:
+    """The paths of a client certificate and its key. They are named like the others: client.crt
     and client.key, or client.pem and client-key.pem as with cfssl."""
-    stem = f"{member.paths.tls}/{spec.tls.client_file}"
+    stem = f"{member.paths.tls}/{name}"
     if spec.tls.files.server_cert.endswith(".pem"):
         return f"{stem}.pem", f"{stem}-key.pem"
     return f"{stem}.crt", f"{stem}.key"

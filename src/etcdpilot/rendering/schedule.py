@@ -1,4 +1,4 @@
-"""Scheduled backups: a systemd service with its timer, a line for cron, and the script for
+"""Scheduled backups: a systemd service with its timer, a line for cron, and the files for
 hosts."""
 
 import re
@@ -13,7 +13,8 @@ from etcdpilot.model.spec.backups import OnMembers, interval_of
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.rendering.certificate_files import client_pair
+from etcdpilot.rendering.certificate_files import client_pair, snapshot_pair
+from etcdpilot.rendering.snapshot_script import SCRIPT
 from etcdpilot.rendering.unit_quoting import (
     command_word,
     glob_path,
@@ -43,7 +44,7 @@ class Job:
     schedule: str
     user: str = ""
     environment_file: str = ""
-    # The unit of the member that is backed up on the same host. The timer only runs while it does.
+    # The unit of the member that is backed up on the same host. Both units stop when it does.
     member_unit: str = ""
     purpose: str = "Backup"
     writer: str = "backup schedule"  # the command that writes these files
@@ -68,6 +69,7 @@ def service_text(job: Job) -> str:
         f"Description={text(f'{job.purpose} of the etcd cluster {job.cluster}')}",
         f"After=network-online.target {job.member_unit}".rstrip(),
         "Wants=network-online.target",
+        f"PartOf={job.member_unit}" if job.member_unit else None,
         *((f"After={socket}", f"Wants={socket}") if job.notify else ()),
         "",
         "[Service]",
@@ -221,100 +223,6 @@ def cron_moments(schedule: str, minute: int) -> str:
     )
 
 
-# It only needs sh, coreutils and etcdctl. Values are arguments of the script, so a shell never
-# interprets them.
-SCRIPT = r"""#!/bin/sh
-# Written by etcdpilot. Saves a snapshot of this member, and checks it with the SHA-256 that etcd writes at its end:
-# backup.sh DIRECTORY KEEP NAME ETCDCTL OPTION...
-# X.db is complete if X.db.sha256 exists, which is written last. The newest KEEP snapshots are kept.
-# If KEEP is COUNT/SECONDS, the newest of each of COUNT periods is kept, all of the last hour, and the oldest until
-# there are that many periods.
-set -eu
-export LC_ALL=C ETCDCTL_API=3
-umask 077
-directory=$1 keep=$2 name=$3
-shift 3
-
-fail() {
-    printf 'the snapshot was not kept: %s\n' "$1" >&2
-    exit 1
-}
-
-discard() {
-    rm -f -- "$1" "${1%.sha256}"
-}
-
-seconds_in_name() {
-    stamp=${1##*-}
-    stamp=${stamp%%Z*}
-    clock=${stamp#*T}
-    minute=${clock#??}
-    date -u -d "${stamp%T*} ${clock%????}:${minute%??}:${clock#????}" +%s
-}
-
-# Reads the names, the newest first. One with a date in the future, or with none, stays and takes no place.
-prune_by_period() {
-    count=${keep%/*} length=${keep#*/} oldest=$1
-    now=$(date +%s) places=0 previous=
-    while read -r sum; do
-        taken=$(seconds_in_name "$sum") || continue
-        [ "$taken" -le "$now" ] || continue
-        period=$(((taken + 3 * 86400) / length)) # weeks begin on Monday
-        if [ "$places" -lt "$count" ] && { [ "$period" != "$previous" ] || [ "$sum" = "$oldest" ]; }; then
-            places=$((places + 1)) previous=$period
-        elif [ "$((now - taken))" -gt 3600 ]; then
-            discard "$sum"
-        fi
-    done
-}
-
-# The directory may belong to another user, who could put a link where root writes. So root creates its own directory there,
-# enters it, and writes only relative names.
-mkdir -p -- "$directory"
-cd -P -- "$directory"
-place=$(env pwd -P)
-rm -rf -- .etcdpilot-*
-own=$(mktemp -d .etcdpilot-XXXXXX)
-trap 'rm -rf -- "$place/$own"' EXIT
-cd -P -- "$own" && [ "$(env pwd -P)" = "$place/$own" ] && [ -O . ] || fail "another user changes $place"
-# Without a limit, snapshot save waits for a member that does not answer.
-"$@" endpoint status >/dev/null || fail "the member does not answer"
-"$@" snapshot save new >/dev/null || fail "etcdctl failed with exit code $?"
-
-size=$(wc -c <new)
-[ "$((size % 512))" = 32 ] || fail "it has $size bytes, which is not the size of a database with a checksum"
-said=$(tail -c 32 -- new | od -A n -v -t x1 | tr -d ' \n')
-found=$(head -c "$((size - 32))" -- new | sha256sum)
-[ "${found%% *}" = "$said" ] || fail "its SHA-256 differs from the one that etcd sent"
-digest=$(sha256sum <new)
-
-file=$name-$(date -u +%Y%m%dT%H%M%SZ).db
-[ ! -e "../$file" ] || fail "$file exists already"
-printf '%s  %s\n' "${digest%% *}" "$file" >sum
-sync -- new sum
-mv -T -- new "../$file"
-mv -T -- sum "../$file.sha256"
-cd -P ..
-sync -- .
-
-# Not those of a member whose name begins with this one.
-day='[0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]'
-set -- "./$name"-${day}T*Z.db.sha256
-case $keep in
-*/*) printf '%s\n' "$@" | sort -r | prune_by_period "$1" ;;
-*)
-    while [ "$#" -gt "$keep" ]; do
-        discard "$1"
-        shift
-    done
-    ;;
-esac
-for old in "./$name"-${day}T*Z.db; do
-    [ ! -e "$old" ] || [ -e "$old.sha256" ] || rm -f -- "$old"
-done
-"""
-
-
 def member_job(spec: ClusterSpec, member: MemberSpec) -> Job:
     there = on_members(spec)
     period = int(interval_of(there.schedule).total_seconds())
@@ -322,7 +230,7 @@ def member_job(spec: ClusterSpec, member: MemberSpec) -> Job:
         "/bin/sh",
         script_path(member),
         there.directory,
-        f"{there.keep}/{period}" if there.keeps_periods else str(there.keep),
+        f"{there.keep}/{period}/{there.months}" if there.keeps_periods else str(there.keep),
         member.name,
         *etcdctl(spec, member),
     )
@@ -344,7 +252,9 @@ def etcdctl(spec: ClusterSpec, member: MemberSpec) -> list[str]:
         return command
     files = spec.certificate_paths(member)
     cert, key = files.server_cert, files.server_key
-    if spec.tls.has_client_file:
+    if spec.has_snapshot_certificate:
+        cert, key = snapshot_pair(spec, member)
+    elif spec.tls.has_client_file:
         cert, key = client_pair(spec, member)
     return [*command, f"--cacert={files.client_ca}", f"--cert={cert}", f"--key={key}"]
 
@@ -364,6 +274,12 @@ def enabled_timer(member: MemberSpec) -> str:
 
 
 def script_path(member: MemberSpec) -> str:
+    """Root runs it, so it lies beside etcd's releases: etcd's user may own `paths.config`."""
+    return f"{member.paths.library}/timer-{timer_unit(member)}/backup.sh"
+
+
+def former_script_path(member: MemberSpec) -> str:
+    """Where earlier releases of etcdpilot wrote the script."""
     return f"{member.paths.config}/backup.sh"
 
 
@@ -378,12 +294,13 @@ def member_schedule(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ..
 
 
 def kept_schedules(spec: ClusterSpec, recorded: RecordedState) -> Files:
-    """By member, the files that show whether it still takes backups. Empty unless `backup schedule
-    --on-members` has installed them."""
-    if not recorded.members_back_up:
+    """By member, the files that show whether it takes snapshots. Empty if etcdpilot neither
+    installs timers on these hosts nor stops them."""
+    is_ours = recorded.members_back_up or spec.wants_snapshots or spec.declines_snapshots
+    if not (is_ours and spec.abilities.has_timers):
         return {}
     found: Files = {}
-    for member in spec.members:
+    for member in (*spec.members, *spec.former):
         *others, timer = member_schedule(spec, member)
         found[member.name] = (*others, timer, replace(timer, path=enabled_timer(member)))
     return found

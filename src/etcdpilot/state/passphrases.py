@@ -18,6 +18,11 @@ def is_sealed(key: str) -> bool:
     return ENCRYPTED_MARK in key
 
 
+def has_ca_passphrase() -> bool:
+    """Tell whether this run was given the passphrase, so that it need not ask for it."""
+    return bool(_ENTERED or os.environ.get(PASSPHRASE) or os.environ.get(FILE))
+
+
 def ca_passphrase(*, new: bool = False) -> bytes:
     """The passphrase for the CA keys. The user types a new one twice. Raises SpecError if there is
     neither a passphrase nor a terminal."""

@@ -243,22 +243,24 @@ def note_scheduled_run(state: StateFolder, kind: JobKind = JobKind.UPKEEP) -> No
 
 
 def apply_schedules_members(wanted: ClusterSpec) -> bool:
-    """Whether the cluster file asks for backups on the members, and they may take them. With etcd's
-    authentication, only root may."""
-    if wanted.backup is None or not wanted.backup.on_members.scheduled:
-        return False
-    needs_root = wanted.auth is not None and wanted.auth.enabled
-    return wanted.abilities.has_timers and (not needs_root or wanted.tls.has_client_file)
+    """Whether the cluster file itself asks for backups on the members, and they may take them."""
+    is_written = wanted.backup is not None and wanted.backup.on_members.scheduled
+    return is_written and wanted.takes_snapshots
+
+
+def members_were_asked(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Whether a person has asked for backups on the members, in the cluster file or by a command.
+    Those that they take by default do not count."""
+    is_noted = state.read(SCHEDULES).members and not wanted.declines_snapshots
+    return is_noted or apply_schedules_members(wanted)
 
 
 def only_members_back_up(wanted: ClusterSpec, state: StateFolder) -> bool:
-    """Whether members take the backups, and nothing on this machine does. Then they count only once
-    `backup collect` has fetched them."""
-    noted = state.read(SCHEDULES)
-    if wanted.backup is None or noted.cron_line or has_timer(state):
+    """Whether members take the backups, and nothing on this machine does or is meant to."""
+    if state.read(SCHEDULES).cron_line or has_timer(state):
         return False
-    asked = wanted.backup.on_members.scheduled and not wanted.backup.scheduled
-    return noted.members or asked
+    is_scheduled_here = wanted.backup is not None and wanted.backup.scheduled
+    return members_were_asked(wanted, state) or (wanted.takes_snapshots and not is_scheduled_here)
 
 
 def has_timer(state: StateFolder) -> bool:
@@ -278,7 +280,7 @@ def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[Missi
     if wanted.backup is None or wanted.is_from_resource:
         return
     noted = state.read(SCHEDULES)
-    on_members = noted.members or apply_schedules_members(wanted)
+    on_members = members_were_asked(wanted, state)
     if wanted.backup.scheduled and not on_members and not has_timer(state):
         cron = "" if BOOTED.exists() else "--cron"
         if not noted.cron_line:

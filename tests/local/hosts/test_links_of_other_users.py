@@ -258,12 +258,14 @@ def test_a_backup_that_root_takes_on_a_host_follows_no_link_of_etcds_user(tmp_pa
     snapshot.write_bytes(bytes(512) + hashlib.sha256(bytes(512)).digest())
     as_nobody = "setpriv --reuid=nobody --regid=nogroup --clear-groups"
     link = f'(cd "$(dirname "$3")" && {as_nobody} ln -sfT {victim} "${{3##*/}}" 2>/dev/null)'
-    etcdctl.write_text(f'#!/bin/sh\n[ "$1" = snapshot ] || exit 0\n{link}\ncat {snapshot} >"$3"\n')
+    status = """[ "$1" = snapshot ] || exec echo '"dbSize":512'"""
+    etcdctl.write_text(f'#!/bin/sh\n{status}\n{link}\ncat {snapshot} >"$3"\n')
+    (backups / "a.last-run").symlink_to(victim)
     etcdctl.chmod(0o755)
     words = ["sh", "-c", SCRIPT, "sh", str(backups), "7", "a", str(etcdctl)]
-    assert subprocess.run(words, capture_output=True, text=True, check=False).stderr == ""
+    assert subprocess.run(words, capture_output=True, check=False).returncode == 0
     assert victim.read_text() == "root's"
-    assert sorted(path.suffix for path in backups.iterdir()) == [".db", ".sha256"]
+    assert sorted(path.suffix for path in backups.glob("a-*")) == [".db", ".json", ".sha256"]
 
 
 @as_root

@@ -703,9 +703,7 @@ class TestTheFilledInDocument:
         said = load(text, "cluster.yaml", "/srv").spec.backup
         assert said is not None and said.keep is None and said.schedule == "6h"
         assert dict(said.options) == {"endpoint": "https://h:1", "credentials-file": "/srv/s3.ini"}
-        assert (said.on_members.directory, said.on_members.schedule, said.on_members.keep) == (
-            "",
-            "6h",
-            7,
-        )
+        assert (said.on_members.directory, said.on_members.schedule) == ("", "daily")
+        written = load(text.replace("6h}", "6h, on-members: true}")).spec.backup.on_members
+        assert (written.schedule, written.keep, written.months) == ("6h", 7, 12)
         assert load(SMALL).spec.backup is None

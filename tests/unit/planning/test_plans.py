@@ -26,6 +26,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
     WriteFiles,
 )
+from etcdpilot.model.steps.timer_steps import StartTimers
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import plan_of
@@ -126,6 +127,7 @@ def test_after_an_interruption_at_any_step_only_the_remaining_steps_are_planned(
     break_it(whole)
     length = len(whole.cluster.plan().steps)
     assert length
+    gets_timers = isinstance(whole.cluster.plan().steps[-1].step, StartTimers)
     before = len(whole.cluster.taken)
     assert run(whole, whole.cluster.plan())
     goal, wanted = whole.cluster.membership_now(), without_markers(whole.cluster.taken[before:])
@@ -139,7 +141,9 @@ def test_after_an_interruption_at_any_step_only_the_remaining_steps_are_planned(
         # A probe changes nothing, so after an interruption it is repeated.
         probed = bool(cut) and isinstance(made.cluster.taken[-1], ProbePeer)
         steps = without_markers(each.step for each in rest.steps)
-        assert not rest.refusals and len(steps) <= length - cut + probed, cut
+        # If only the timers of new members are left, this plan has the files with their IDs too.
+        has_joined = gets_timers and cut >= length - 2
+        assert not rest.refusals and len(steps) <= length - cut + probed + has_joined, cut
         assert run(made, rest)
         assert made.cluster.membership_now() == goal, cut
         settled(made)

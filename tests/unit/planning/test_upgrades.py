@@ -271,7 +271,7 @@ def test_a_member_without_data_is_replaced_in_one_run_in_a_stopped_cluster():
     steps = [str(each.step) for each in change_cases.plan_of(site).steps]
     assert "start etcd-0 and etcd-1" in steps
     assert any(step.startswith("remove the old etcd-2") for step in steps)
-    assert steps[-1] == "promote etcd-2 to voter"
+    assert [step for step in steps if "backup" not in step][-1] == "promote etcd-2 to voter"
     assert change_cases.one_run(site)
     assert all(host.running for name, host in site.hosts.items() if name in site.wanted.names)
 

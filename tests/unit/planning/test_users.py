@@ -24,6 +24,7 @@ from etcdpilot.model.spec.users import AuthObservation, AuthSpec, Grant, Login, 
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.timer_steps import StartTimers
 from etcdpilot.model.steps.user_steps import (
     EnableAuthentication,
     RemoveRole,
@@ -271,7 +272,7 @@ def test_without_the_auth_section_users_are_not_changed() -> None:
     simulated = running(AUTH)
     carry_out(simulated, steps_of(simulated))
     simulated.wanted = replace(simulated.wanted, auth=None)
-    assert steps_of(simulated) == []
+    assert [type(step) for step in steps_of(simulated)] == [StartTimers]
 
 
 def test_an_interrupted_check_of_programs_is_repeated() -> None:

@@ -215,13 +215,9 @@ def apply(simulated: SimulatedCluster) -> list[str]:
 
 
 def with_timers() -> SimulatedCluster:
-    """Three members that take backups on a schedule, as after `backup schedule --on-members`."""
-    spec = cluster(backup=BackupSpec("", on_members=OnMembers(scheduled=True)))
-    simulated = SimulatedCluster(spec)
-    apply(simulated)
-    assert apply(simulated) == [], "`backup schedule` has not installed the schedule yet"
-    simulated.recorded = replace(simulated.recorded, members_back_up=True)
-    assert apply(simulated) == [
+    """Three members that take backups on a schedule, as they do by default."""
+    simulated = SimulatedCluster(cluster())
+    assert apply(simulated)[-2:] == [
         "write backup.sh, etcd-backup.service and etcd-backup.timer on etcd-0, etcd-1 and etcd-2, "
         "because members take backups on a schedule",
         "start etcd-backup.timer on etcd-0, etcd-1 and etcd-2",

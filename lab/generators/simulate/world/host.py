@@ -282,7 +282,10 @@ class MemoryHost:
                 machine.files[timer_link(unit)] = File(b"")
 
     async def start(self, unit, links=""):
-        async with self.changing("starting etcd"):
+        async with self.changing("starting etcd") as machine:
+            if unit.endswith("-backup"):  # it ends at once, so it is none of the services
+                self.world.take_snapshots(machine)
+                return
             service = self.loaded(unit)
             if service.process is None:  # `systemctl reset-failed`
                 service.restarts = 0

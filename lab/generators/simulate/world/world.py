@@ -137,11 +137,16 @@ class World:
 
     def run_timers(self):
         """Each running member with a backup timer saves a snapshot on its host."""
+        for machine in self.machines.values():
+            if any(".wants/" in path for path in machine.files):
+                self.take_snapshots(machine)
+
+    def take_snapshots(self, machine):
         for process in self.processes:
-            if any(".wants/" in path for path in process.machine.files):
+            if process.machine is machine:
                 name = f"{process.options['name']}-{datetime.fromtimestamp(self.now, UTC):%Y%m%dT%H%M%SZ}"
                 content = sealed(self.database(process.store, "backup"))
-                process.machine.files[f"/var/backups/etcd/prod/{name}.db"] = File(content)
+                machine.files[f"/var/backups/etcd/prod/{name}.db"] = File(content)
 
     # ---- services ----
 

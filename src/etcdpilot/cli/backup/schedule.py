@@ -15,6 +15,7 @@ from etcdpilot.console.selecting.cluster_selection import read
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting.options import KEEP
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.units import plural
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of the former --keep
@@ -54,12 +55,12 @@ def schedule(
     removing: bool,
     **numbers: int,
 ) -> None:
-    """Let the members take snapshots on their own hosts, with --on-members. For regular backups
-    from this machine, use `upkeep install`.
+    """Change when the members take snapshots on their own hosts, with --on-members. For regular
+    backups from this machine, use `upkeep install`.
 
     SCHEDULE is hourly, daily, weekly, or an interval such as 6h. SCHEDULE and the --keep options
-    are written into the cluster file. By default, each host keeps 7 snapshots. They stay there
-    until `backup collect` copies them. `apply` installs the timer on new members too.
+    are written into the cluster file. Members that etcdpilot has installed take a daily snapshot
+    without this command, and keep 7 days and 12 months. Adopted ones need it.
 
     Without --on-members, this machine gets a timer for backups alone, unless it has that of
     `upkeep install`.
@@ -132,6 +133,8 @@ def install_on_members(
         if settings.keeps_periods
         else f"the newest {settings.keep}"
     )
+    if settings.months:
+        kept += f", and one for each of {plural(settings.months, 'month')},"
     say(
         Remedy(
             f"The members now take the backups. Each host keeps {kept} in {settings.directory}.",

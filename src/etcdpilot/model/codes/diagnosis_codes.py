@@ -443,7 +443,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "BAK-003": Explanation(
         "A backup schedule is not installed",
-        "The cluster file asks for regular backups, but nothing takes them.",
+        "The cluster file asks for regular backups, but nothing takes them. Or the members take no snapshots, because "
+        "authentication is enabled and they have no certificate of root.",
         "There will be no backup when one is needed.",
         "`etcdpilot upkeep install` installs the schedule.",
     ),

@@ -27,7 +27,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.backups import Backups
+    from etcdpilot.model.reports.backups import Backups, MissingSchedule
     from etcdpilot.model.reports.client_paths import GatewayAnswer, Obstacle
     from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.copies import DataCopy
@@ -326,6 +326,7 @@ class DesiredState:
     outdated: Outdatedness | None = None  # the state or the cluster file of this machine
     open_watches: OpenWatches | None = None  # of clients that have lost their access
     lacks_backup_of_new_cas: bool = False
+    missing_snapshots: MissingSchedule | None = None  # the members have no login for them
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,8 @@ class OnMembers:
     keep: int = 7
     scheduled: bool = False  # the cluster file asks for them
     keeps_periods: bool = True  # `keep` counts periods of the schedule, as no count was written
+    months: int = 12  # beside those periods, the newest of this many months stays
+    is_off: bool = False  # `on-members: false`
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,10 +107,14 @@ class BackupSpec:
 
     @property
     def is_initial(self) -> bool:
-        """Tell whether this is the section of a new cluster file, which asks for no backups yet."""
-        if self.keep is None:
+        """Tell whether this is the section of a new cluster file, which asks for no backups yet.
+        Turning the members' snapshots off asks for none either."""
+        if self.keep is not None and self.keep != type(self.keep)(**INITIAL_KEEP):
             return False
-        return self == BackupSpec("", keep=type(self.keep)(**INITIAL_KEEP))
+        if self.keep is None and not self.on_members.is_off:
+            return False
+        on_members = OnMembers(is_off=self.on_members.is_off)
+        return self == BackupSpec("", keep=self.keep, on_members=on_members)
 
 
 @dataclass(frozen=True, slots=True)

@@ -469,6 +469,53 @@ class ClusterSpec:
         return self.encrypted and self.tls.issuer.issues_here
 
     @property
+    def has_snapshots_by_default(self) -> bool:
+        """Whether etcdpilot has installed the members itself, on hosts with timers."""
+        abilities = self.abilities
+        return abilities.has_timers and not abilities.follows_manager and self.adopted is None
+
+    @property
+    def declines_snapshots(self) -> bool:
+        return self.backup is not None and self.backup.on_members.is_off
+
+    @property
+    def wants_snapshots(self) -> bool:
+        """Whether the members are to take snapshots, as the cluster file says or by default."""
+        if self.backup is not None and self.backup.on_members.scheduled:
+            return self.abilities.has_timers
+        return self.has_snapshots_by_default and not self.declines_snapshots
+
+    @property
+    def takes_snapshots(self) -> bool:
+        """Whether they are to take them, and have a login that may."""
+        return self.wants_snapshots and (not self.enables_auth or self.has_root_on_hosts)
+
+    @property
+    def enables_auth(self) -> bool:
+        return self.auth is not None and self.auth.enabled
+
+    @property
+    def has_root_on_hosts(self) -> bool:
+        """Whether the hosts get a client certificate whose user has the role root."""
+        return self.has_root_client_file or self.has_snapshot_certificate
+
+    @property
+    def has_root_client_file(self) -> bool:
+        """Whether that of `tls.client-file` is one. Without `auth`, its user is taken on trust."""
+        if not (self.encrypted and self.tls.has_client_file):
+            return False
+        if self.auth is None or self.tls.client_name in ("", "root"):
+            return True
+        user = self.auth.user(self.tls.client_name)
+        return user is not None and "root" in user.roles
+
+    @property
+    def has_snapshot_certificate(self) -> bool:
+        """Whether etcdpilot issues a certificate of root to each host, only for its snapshots."""
+        is_needed = self.wants_snapshots and self.enables_auth and not self.has_root_client_file
+        return is_needed and self.issues_certificates
+
+    @property
     def names(self) -> frozenset[str]:
         return frozenset(member.name for member in self.members)
 

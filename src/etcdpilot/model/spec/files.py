@@ -24,6 +24,7 @@ class LeafCertificate:
     """A certificate that is issued when the plan is applied, followed by its intermediates."""
 
     spec: CertificateSpec
+    is_optional: bool = False  # the member works without it, so its absence is no fault
 
 
 @dataclass(frozen=True, slots=True)

@@ -167,7 +167,8 @@ class RecordedState:
     has_root_password: bool = False  # of etcd's user root
     unusable_passwords: tuple[UnusablePassword, ...] = ()
     open_watches: OpenWatches | None = None  # of clients that have lost their access
-    members_back_up: bool = False  # with timers on their hosts
+    members_back_up: bool = False  # a person has asked for that, so it is not just the default
+    has_ca_passphrase: bool = False  # this run was given one
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     is_between_clusters: bool = False  # a restore has stopped the old one, the new one is not up

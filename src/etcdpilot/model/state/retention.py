@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import asdict, astuple, fields
+from dataclasses import asdict, astuple, fields, replace
 from datetime import timedelta
 
 from etcdpilot.libs.snapshot.values import RetentionPolicy
@@ -80,10 +80,17 @@ def count_in(settings: Settings, key: str) -> int:
     return int(text) if re.fullmatch(r"[0-9]{1,18}", text) else 0
 
 
-def snapshots_per_member(own: int | None, keep: RetentionPolicy | None, schedule: str) -> int:
-    """Return how many snapshots stay on a host: its `own` number, or else one from `keep`."""
+def with_member_retention(
+    on_members: OnMembers, own: int | None, keep: RetentionPolicy | None
+) -> OnMembers:
+    """Set which snapshots stay on a host: its `own` number, or else what `keep` says."""
     counts = asdict(keep) if keep else {}
-    return own or counts.get("last") or counts.get(schedule) or OnMembers().keep
+    if exactly := own or counts.get("last"):
+        return replace(on_members, keep=exactly, keeps_periods=False, months=0)
+    usual = OnMembers()
+    periods = counts.get(on_members.schedule) or usual.keep
+    months = counts.get("monthly", usual.months)
+    return replace(on_members, keep=periods, keeps_periods=True, months=months)
 
 
 def with_retention_of(settings: Settings, source: Settings, keys: tuple[str, ...]) -> Settings:

@@ -11,6 +11,7 @@ from enum import Enum, Flag, auto
 from etcdpilot.model.state.membership import Membership, MemberState
 
 # Why files are written once more after the first start: from then on members keep their data.
+FOR_TIMERS = "members take backups on a schedule"
 HAS_FORMED = "the cluster has formed"
 
 

@@ -34,6 +34,7 @@ from etcdpilot.model.steps.restore_steps import (
 )
 from etcdpilot.model.steps.space_steps import SpaceStep
 from etcdpilot.model.steps.step_facts import (
+    FOR_TIMERS,
     HAS_FORMED,
     NO_EFFECT,
     DataEffect,
@@ -108,6 +109,11 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
         return tuple(dict.fromkeys(names))
 
     @property
+    def is_for_timers(self) -> bool:
+        """Tell whether only the members' backup timers read these files."""
+        return self.because == FOR_TIMERS
+
+    @property
     def only_records(self) -> bool:
         """Tell whether the files only record the ID of the cluster that the members belong to."""
         return self.because == HAS_FORMED or self.file_names() == ("etcdpilot.json",)
@@ -116,6 +122,8 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
     def title(self) -> str:
         """Say in short what is written: certificates, the cluster ID, or the configuration."""
         names = set(self.file_names())
+        if self.is_for_timers:
+            return f"install the timer for snapshots on {listed(self.members)}"
         if all(name.endswith((".crt", ".key")) for name in names):
             return f"write the certificates of {listed(self.members)}"
         if self.only_records:

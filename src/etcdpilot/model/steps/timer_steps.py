@@ -11,6 +11,7 @@ class StartTimers(OfMembers, KeepsMembership):
 
     members: tuple[str, ...]
     timer: str
+    takes_first: bool = True  # a snapshot begins at once, and nothing waits for it
 
     traits = Trait.HARMLESS | Trait.HOUSEKEEPING
     effects = NO_EFFECT

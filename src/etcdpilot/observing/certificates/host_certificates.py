@@ -142,6 +142,8 @@ def collect_files(
 ) -> Iterator[CollectedCertificate]:
     for file in certificate_files(inputs.wanted, member):
         match file.content:
+            case LeafCertificate(is_optional=True) if host.file(file.path) is None:
+                continue
             case LeafCertificate(spec):
                 yield collect_file(member, host, file.path, spec.purpose, inputs)
             case AuthorityBundle(authorities):

@@ -65,8 +65,9 @@ def differing(
 ) -> tuple[FileSpec, ...]:
     """Return the files that must be written on this host: missing, changed or due for renewal.
 
-    A certificate and its key are always written together.
+    A certificate and its key are always written together. An optional one is only kept in order.
     """
+    files = without(files, absent_optional(files, host))
     renewed = {file.path for file in files if certificate_is_due(file, host, recorded, now)}
     renewed |= {
         file.content.certificate_path
@@ -74,6 +75,23 @@ def differing(
         if isinstance(file.content, LeafKey) and key_is_wrong(file, file.content, host, recorded)
     }
     return tuple(file for file in files if differs(file, host, recorded, renewed))
+
+
+def absent_optional(files: Collection[FileSpec], host: FilesOfHost) -> tuple[FileSpec, ...]:
+    """Return the optional certificates that this host does not have, and their keys."""
+    absent = {
+        file.path
+        for file in files
+        if isinstance(file.content, LeafCertificate)
+        and file.content.is_optional
+        and host.file(file.path) is None
+    }
+    return tuple(
+        file
+        for file in files
+        if file.path in absent
+        or (isinstance(file.content, LeafKey) and file.content.certificate_path in absent)
+    )
 
 
 def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed: set[str]) -> bool:

@@ -125,7 +125,7 @@ def with_present_names(file: FileSpec, host: HostObservation, recorded: Recorded
         dns_names=present.dns_names,
         ip_addresses=present.ip_addresses,
     )
-    return replace(file, content=LeafCertificate(spec))
+    return replace(file, content=replace(file.content, spec=spec))
 
 
 def awaits_renewal(name: str, inputs: PlanningInput) -> bool:

@@ -66,7 +66,11 @@ from etcdpilot.planning.converge.returned import (
     returned_warnings,
     set_aside_steps,
 )
-from etcdpilot.planning.converge.schedule import with_member_schedules
+from etcdpilot.planning.converge.schedule import (
+    schedule_warnings,
+    timers_last,
+    with_member_schedules,
+)
 from etcdpilot.planning.converge.users import user_refusals, user_warnings, with_users
 from etcdpilot.planning.converge.watches import watch_warnings, with_watches_ended
 
@@ -112,7 +116,7 @@ def converging_plan(
         return plan_of(inputs, refusals=(*unreachable, *new_system_refusals(inputs)))
     refusals = last_refusals(inputs, steps, waived)
     opt_outs = up.opt_outs_of_a_move(inputs)
-    steps = with_watches_ended(inputs, steps, resumes=ends_watches, without=opt_outs)
+    steps = timers_last(with_watches_ended(inputs, steps, resumes=ends_watches, without=opt_outs))
     cautions = chain(warnings(inputs, steps), watch_warnings(inputs, steps, resumes=ends_watches))
     planned = plan_of(inputs, steps, refusals, cautions, without=opt_outs)
 
@@ -257,6 +261,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     yield from consumer_warnings(inputs)
     yield from kubeadm_warnings(inputs)
     yield from user_warnings(inputs, steps)
+    yield from schedule_warnings(inputs, steps)
     if formed:
         yield from tls_migration_warnings(inputs)
     else:

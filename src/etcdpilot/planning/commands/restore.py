@@ -22,7 +22,7 @@ Nothing can be known of a majority that returns later, or that this machine cann
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.knowledge import Known
@@ -55,6 +55,7 @@ from etcdpilot.planning.commands.restore_refusals import restore_refusals
 from etcdpilot.planning.commands.restore_warnings import restore_warnings
 from etcdpilot.planning.converge.members import is_used_again, needs_binary, voting
 from etcdpilot.planning.converge.returned import set_aside_steps
+from etcdpilot.planning.converge.schedule import schedule_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
@@ -151,8 +152,9 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         if unprepared:  # which takes long
             yield from (step.repeated() for step in first_copies)
         yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
-    yield from data_exchange_steps(inputs, unplaced, leaving)
-    yield from start_steps(inputs, unplaced)
+    exchange = tuple(data_exchange_steps(inputs, unplaced, leaving))
+    yield from exchange
+    yield from start_steps(inputs, unplaced, exchange)
 
 
 def prerequisite_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
@@ -197,8 +199,10 @@ def expired_certificates(inputs: RestoreInput) -> nodes.Due:
     return {name: files for name, files in due if name in inputs.restore.members}
 
 
-def start_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
-    """Yield the last steps: start the restored members, enable them at boot, and verify them."""
+def start_steps(
+    inputs: RestoreInput, unplaced: tuple[str, ...], earlier: Sequence[Step] = ()
+) -> Iterator[Step]:
+    """Yield the last steps: start the restored members and their timers, and verify them."""
     restore, observed = inputs.restore, inputs.observed
     to_start = tuple(name for name in restore.members if needs_start(inputs, name))
     if to_start:
@@ -211,6 +215,8 @@ def start_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Ste
     abilities = inputs.wanted.abilities
     if disabled and abilities.starts_at_boot and not abilities.stays_stopped:
         yield EnableServices(disabled)
+    # Before the proof, after which the same command would begin another restore.
+    yield from schedule_steps(inputs, earlier, restore.members)
     yield ProveRestored(restore.members, restore.source.name)
 
 

@@ -139,7 +139,8 @@ def free(
     with_data = [member for member in (*ours, *untouched) if hosts[member.name].data.has_files]
     platform = platform_of(inputs.wanted)
     data = tuple((member.name, platform.data_place(member)) for member in with_data)
-    for member in ours:  # another cluster there would delete old snapshots
+    on_hosts = {member.host: member for member in ours}  # members of one host share the directory
+    for member in on_hosts.values():  # another cluster there would delete old snapshots
         if timer := platform.backup_timer(member):
             data += ((member.name, timer.snapshots),)
     if data:

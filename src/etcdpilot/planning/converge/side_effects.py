@@ -28,7 +28,7 @@ def configures(plan: Plan) -> bool:
     """Tell whether the plan writes etcd settings, or changes a running member."""
     steps = [each.step for each in plan.steps]
     for step in steps:
-        if not isinstance(step, WriteFiles):
+        if not isinstance(step, WriteFiles) or step.is_for_timers:
             continue
         for _, files in step.files:
             if any(setting_lines(file) for file in files):

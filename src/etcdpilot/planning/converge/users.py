@@ -318,9 +318,9 @@ def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """Refuse authentication if the members could no longer take their scheduled backups."""
     wanted = inputs.wanted
     asked = wanted.backup is not None and wanted.backup.on_members.scheduled
-    if (asked or inputs.recorded.members_back_up) and not wanted.tls.has_client_file:
+    if (asked or inputs.recorded.members_back_up) and not wanted.has_root_on_hosts:
         remedy = "Remove `backup.on-members` from the cluster file, and run:"
-        if wanted.tls.issuer.installs_files:
+        if wanted.encrypted and wanted.tls.issuer.installs_files:
             remedy = f"Add `client-file: client` to `tls` in the cluster file. Or:\n{remedy}"
         yield Refusal(
             "With authentication, the members could not take their backups any more.",

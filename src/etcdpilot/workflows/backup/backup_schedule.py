@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -28,8 +29,9 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.retention import RETENTION_KEYS
+from etcdpilot.observing.recorded_state import remember
 from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
-from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
+from etcdpilot.rendering.schedule import on_members, timer_unit
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
@@ -53,9 +55,8 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
     """The plan that installs timers for backups on the hosts, or removes them."""
-    wanted = context.wanted
-    schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}
-    inputs = await planning_input.look(context, extra=schedule)
+    recorded = replace(remember(context.state, context.identity), members_back_up=True)
+    inputs = await planning_input.look(context, recorded)
     if remove:
         return unschedule_plan(inputs)
     return schedule_plan(inputs, access_control=await has_access_control(context))
@@ -67,12 +68,12 @@ def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) ->
 
     async def edit(file: CurrentFile) -> str:
         text, before = file.text, file.wanted.backup
-        of_members = (read_document(text).get("backup") or {}).get("on-members") or {}
+        of_members = (read_document(text).get("backup") or {}).get("on-members")
         named = plain_schedule(schedule or (before.schedule if before else DAILY))
         settings: dict[str, Setting] = {}
-        if on_members and (before is None or not before.on_members.scheduled):
+        if on_members and not isinstance(of_members, dict):  # also `true` or `false`
             settings["on-members"] = {"schedule": named}
-        elif not (on_members and "schedule" in of_members):
+        elif not (on_members and "schedule" in (of_members or {})):
             settings["schedule"] = named
         elif schedule:
             text = set_value(text, ("backup", "on-members", "schedule"), named, file.place)
@@ -93,13 +94,19 @@ def end_schedule(*, here: bool, on_members: bool) -> Edit:
     async def edit(file: CurrentFile) -> str:
         text = file.text
         backup = read_document(text).get("backup") or {}
-        own = backup.get("on-members")
-        is_shared = "schedule" in backup and own is not None and "schedule" not in own
-        if on_members:
+        own, settings = backup.get("on-members"), file.wanted.backup
+        is_written = settings is not None and settings.on_members.scheduled
+        has_own_schedule = isinstance(own, dict) and "schedule" in own
+        is_shared = "schedule" in backup and is_written and not has_own_schedule
+        if on_members and file.wanted.has_snapshots_by_default:
+            text = set_backup(text, {"on-members": False}, file.place)
+        elif on_members:
             text = remove_schedule(text, "on-members", place=file.place)
-        elif here and is_shared:
+        elif here and is_shared and isinstance(own, dict):
             path = ("backup", "on-members", "schedule")
             text = set_value(text, path, backup["schedule"], file.place)
+        elif here and is_shared:
+            text = set_backup(text, {"on-members": {"schedule": backup["schedule"]}}, file.place)
         if here and (is_shared or not on_members):
             text = remove_schedule(text, place=file.place)
         return text

@@ -12,15 +12,14 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import BackupSpec
+from etcdpilot.model.spec.backups import BackupSpec, OnMembers
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import AppliedFile, Generation, Settings
 from etcdpilot.model.state.retention import (
-    KEEP,
     MEMBERS_KEEP,
     Retention,
     count_in,
-    snapshots_per_member,
+    with_member_retention,
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION, RETENTION, SCHEDULES
@@ -65,20 +64,25 @@ def cuts_of(wanted: ClusterSpec, state: StateFolder, agreed: Settings | None) ->
     if agreed is None:
         return []
     cuts = Retention.of(wanted.backup).cuts(Retention.parse(agreed))
-    before, after = member_counts(wanted, state, agreed)
-    if after < before:
-        cuts.append(f"snapshots on each member's host: {before} → {after}")
+    before, after = member_retentions(wanted, state, agreed)
+    if after.keep < before.keep:
+        cuts.append(f"snapshots on each member's host: {before.keep} → {after.keep}")
+    if after.months < before.months:
+        cuts.append(f"monthly snapshots on each member's host: {before.months} → {after.months}")
     return cuts
 
 
-def member_counts(wanted: ClusterSpec, state: StateFolder, agreed: Settings) -> tuple[int, int]:
-    """Return how many snapshots a member keeps as agreed, and as the cluster file says."""
-    on_members = (wanted.backup or BackupSpec("")).on_members
+def member_retentions(
+    wanted: ClusterSpec, state: StateFolder, agreed: Settings
+) -> tuple[OnMembers, OnMembers]:
+    """Return which snapshots a member keeps as agreed, and as the cluster file says."""
+    written = (wanted.backup or BackupSpec("")).on_members
     were_asked_for = any(key.startswith("backup.on-members") for key in agreed)
-    if not (were_asked_for or state.read(SCHEDULES).members):
-        return 0, 0
+    has_timers = were_asked_for or state.read(SCHEDULES).members or wanted.has_snapshots_by_default
+    if not has_timers or wanted.declines_snapshots:
+        return written, written
     own, keep = count_in(agreed, MEMBERS_KEEP), Retention.parse(agreed).keep
-    return snapshots_per_member(own, keep, on_members.schedule), on_members.keep
+    return with_member_retention(written, own, keep), written
 
 
 def with_agreed_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
@@ -86,10 +90,7 @@ def with_agreed_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
     agreed = agreed_settings(state, recorded_file(wanted, state))
     if agreed is None:
         return wanted
-    before, after = member_counts(wanted, state, agreed)
-    if before <= after:
+    before, after = member_retentions(wanted, state, agreed)
+    if before.keep <= after.keep and before.months <= after.months:
         return wanted
-    backup = wanted.backup or BackupSpec("")
-    has_count = count_in(agreed, MEMBERS_KEEP) or count_in(agreed, f"{KEEP}.last")
-    on_members = replace(backup.on_members, keep=before, keeps_periods=not has_count)
-    return replace(wanted, backup=replace(backup, on_members=on_members))
+    return replace(wanted, backup=replace(wanted.backup or BackupSpec(""), on_members=before))

@@ -15,14 +15,14 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.passphrases import has_ca_passphrase
 from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, Identity
-from etcdpilot.state.schedules import apply_schedules_members
+from etcdpilot.state.schedules import members_were_asked
 from etcdpilot.state.users import unusable_passwords
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.spec.files import Files
     from etcdpilot.model.state.observation import Observation
 
 
@@ -39,14 +39,11 @@ async def certificate_name_findings(context: ClusterContext) -> tuple[Finding, .
     return certificate_findings(context.wanted, inputs.observed)
 
 
-async def look(
-    context: ClusterContext, recorded: RecordedState | None = None, extra: Files | None = None
-) -> PlanningInput:
+async def look(context: ClusterContext, recorded: RecordedState | None = None) -> PlanningInput:
     """Observe the members and their hosts, and return all that a planner needs.
 
-    Each host is asked for the files that its member should have, and for the `extra` ones: by
-    default those of its scheduled backups. Without `recorded`, only the cluster's identity is
-    loaded.
+    Each host is asked for the files that its member should have, and for those of its backup
+    timer. Without `recorded`, only the cluster's identity is loaded.
     """
     from etcdpilot.observing.members.cluster import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
@@ -58,7 +55,7 @@ async def look(
         return PlanningInput(
             context.wanted, context.shared_look, recorded, context.clock.now(), files
         )
-    extra_files = kept_schedules(context.wanted, recorded) if extra is None else extra
+    extra_files = kept_schedules(context.wanted, recorded)
     to_read = {name: (*each, *extra_files.get(name, ())) for name, each in files.items()}
     observed = await observe(context.wanted, to_read, context.hosts, context.connection, recorded)
     last_used = last_certificates(context.wanted, observed)
@@ -181,8 +178,11 @@ def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedS
     It also notes which CA keys are kept elsewhere, which passwords cannot be read, and whether the
     members take backups themselves.
     """
-    on_members = recorded.members_back_up or apply_schedules_members(context.wanted)
-    recorded = replace(recorded, members_back_up=on_members)
+    recorded = replace(
+        recorded,
+        members_back_up=members_were_asked(context.wanted, context.state),
+        has_ca_passphrase=has_ca_passphrase(),
+    )
     if context.wanted.auth is not None:
         unusable = tuple(unusable_passwords(context.state, context.wanted.auth))
         recorded = replace(recorded, unusable_passwords=unusable)
