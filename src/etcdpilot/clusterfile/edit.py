@@ -53,6 +53,9 @@ def with_edit(text: str, edit: SpecEdit, place: FilePlace = HERE) -> str:
         return remove_member(text, edit.member, place)
     if edit.member and edit.key == "host":
         return set_host(text, edit.member, str(edit.value), place)
+    if edit.member and edit.key.startswith("options."):
+        option = edit.key.removeprefix("options.")
+        return set_member_option(text, edit.member, option, edit.value, place)
     if edit.member:
         return set_member(text, edit.member, edit.key, edit.value, place)
     if edit.key == "etcd.version":
@@ -139,6 +142,21 @@ def set_member(
         {("members", _position(text, name, place), key): setting},
         place,
     )
+
+
+def set_member_option(
+    text: str, name: str, option: str, setting: Setting | None, place: FilePlace = HERE
+) -> str:
+    """Return the file with this option of etcd for one member. None removes it."""
+    options = value_of(_entry(text, name, place), "options")
+    if not isinstance(options, yaml.MappingNode):
+        if setting is None:
+            return text
+        return set_member(text, name, "options", {option: setting}, place)
+    if setting is None and [key.value for key, _ in options.value] == [option]:
+        return set_member(text, name, "options", None, place)
+    path = ("members", _position(text, name, place), "options", option)
+    return _edited(text, set_key(text, options, option, setting), {path: setting}, place)
 
 
 def set_host(text: str, name: str, host: str, place: FilePlace = HERE) -> str:
