@@ -30,7 +30,8 @@ def test_the_advice_to_go_on_without_a_pause_needs_no_apply(begin):
     user = begin(consumers=True)
     with user.site.editing() as document:
         document["consumers"][0]["pause"] = False
-    assert PAUSE not in must(user, "restart")
+    said = must(user, "restart")
+    assert PAUSE not in said and "stay pending" not in said
 
 
 @pytest.mark.parametrize("command", ["pki rotate-ca", f"member replace etcd-1 {HOSTS[3]}"])

@@ -41,6 +41,12 @@ class Basis:
     left: Edits = ()  # for `apply`
     taken: Edits = ()  # because they are the purpose of the change
     inseparable: Edits = ()  # in `wanted` all the same
+    used: Edits = ()  # those of `left` that count at once, such as a consumer's `pause`
+
+    @property
+    def unused(self) -> Edits:
+        """Return the edits that have no effect before `apply`."""
+        return tuple(edit for edit in self.left if edit not in self.used)
 
     def judged(self, plan: Plan, context: ClusterContext, change: Change) -> Plan:
         """Add to a plan what it does with pending edits. Refuse it if it would apply others."""
@@ -58,16 +64,18 @@ class Basis:
         notes: list[Advice] = []
         if self.taken and plan.steps:
             notes.append(Remedy("This applies edits of the cluster file:", *lines_of(self.taken)))
-        if self.left:
+        if self.unused:
             what = "These edits of the cluster file stay pending:"
-            notes.append(Remedy(what, *lines_of(self.left), "To see their plan:", Command("plan")))
+            notes.append(
+                Remedy(what, *lines_of(self.unused), "To see their plan:", Command("plan"))
+            )
         return notes
 
     def with_hint(self, refusal: Refusal) -> Refusal:
         """Name the edits that are left out, because the user may have made one as the cure."""
-        if not self.left:
+        if not self.unused:
             return refusal
-        keys = ", ".join(edit.key for edit in self.left[:MOST_LINES])
+        keys = ", ".join(edit.key for edit in self.unused[:MOST_LINES])
         hint = f"This command does not use the pending edits of the cluster file: {keys}."
         return replace(refusal, why=f"{refusal.why}\n{hint}".strip())
 
@@ -100,9 +108,17 @@ async def basis_for(
     expected = {edit.key for edit in (*left, *taken)}
     ignored = (*OF_FIRST_START, "tls.signer")  # another signer is used only for the same CAs
     kept = tuple(x for x in edits if x.key not in expected and not x.key.startswith(ignored))
+    used = used_edits(left, wanted, written)
     if change.command in RESTORES:  # in an outage, nobody can apply them first
-        return Basis(wanted, applied, left, (*taken, *kept))
-    return Basis(wanted, applied, left, taken, kept)
+        return Basis(wanted, applied, left, (*taken, *kept), used=used)
+    return Basis(wanted, applied, left, taken, kept, used)
+
+
+def used_edits(left: Edits, wanted: ClusterSpec, written: ClusterSpec) -> Edits:
+    """Return the edits of `consumers`, if `with_written_consumers` makes a change use them all."""
+    if with_written_consumers(wanted, written).consumers != written.consumers:
+        return ()
+    return tuple(edit for edit in left if edit.key.startswith("consumers"))
 
 
 async def basis_for_resource(
