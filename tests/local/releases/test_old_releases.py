@@ -106,7 +106,12 @@ def test_everyday_commands_work_and_say_what_they_could_not_check(cluster: Clust
 
 def test_renewed_certificates_of_3_1_come_with_the_restart_that_they_need(cluster: Cluster):
     cluster.begin_with(1, "--etcd", str(ETCD_3_1.directory / "etcd"))
-    assert Capability.RELOAD_CERTIFICATES.lack in cluster.run("pki", "renew", "--yes").out
+    before = cluster.members()
+    said = cluster.run("pki", "renew", "--yes").out
+    assert Capability.RELOAD_CERTIFICATES.lack in said and "afterwards" not in said
+    assert cluster.members() != before
+    assert "TLS-011" not in cluster.run("pki", "status", "-o", "json").out
+    cluster.run("plan", "--exit-code")
 
 
 def test_nothing_changes_if_a_release_or_an_option_is_missing_further_on(cluster: Cluster):

@@ -26,7 +26,7 @@ from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.steps.consumer_steps import RenewClients, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import SaveSnapshot, StartMembers, Step, WriteFiles
+from etcdpilot.model.steps.steps import RestartMember, SaveSnapshot, StartMembers, Step, WriteFiles
 from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.checks.certificates import authority_names, operator_due
@@ -56,7 +56,11 @@ from etcdpilot.planning.converge.existing_cluster import last_successor
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.members import without_member
 from etcdpilot.planning.converge.membership import is_added_by_others
-from etcdpilot.planning.converge.services import rolling_steps
+from etcdpilot.planning.converge.services import (
+    NEW_CERTIFICATE,
+    restarts_for_certificates,
+    rolling_steps,
+)
 from etcdpilot.rendering.certificate_files import client_authority, with_certificates
 
 ASKED = "it was requested"
@@ -98,7 +102,21 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         *updates_of_phase(inputs, leaves=True, because=ASKED),
         *renewals(clients),
     )
-    return plan_of(inputs, steps, warnings=unseen_warnings(inputs))
+    return plan_with_reloads(inputs, steps, tuple(unseen_warnings(inputs)))
+
+
+def plan_with_reloads(
+    inputs: PlanningInput, steps: tuple[Step, ...], warnings: tuple[Advice, ...] = ()
+) -> Plan:
+    """Plan a renewal, and restart the members whose etcd does not reload certificates.
+
+    If such a restart is not safe now, it is left to a later run, and the plan warns of that.
+    """
+    if restarts := tuple(restarts_for_certificates(inputs, steps)):
+        whole = plan_of(inputs, (*steps, *restarts), warnings=warnings)
+        if not whole.refusals:
+            return whole
+    return plan_of(inputs, steps, warnings=warnings)
 
 
 def is_absent(name: str, inputs: PlanningInput) -> bool:
@@ -110,11 +128,16 @@ def is_absent(name: str, inputs: PlanningInput) -> bool:
 
 def steps_of_edits(rest: Plan) -> list[Step]:
     """Leave out the start of a minority. It is no edit of the cluster file, and the member may be
-    silent only because its certificates have expired."""
-    steps = [each.step for each in rest.steps]
+    silent only because its certificates have expired. Nor is the rest of a renewal an edit."""
+    steps = [each.step for each in rest.steps if not is_reload(each.step)]
     if rest.continues or not rest.start.quorum.holds:
         return steps
     return [step for step in steps if not isinstance(step, StartMembers)]
+
+
+def is_reload(step: Step) -> bool:
+    """Tell whether the step restarts a member only so that it reads its new certificates."""
+    return isinstance(step, RestartMember) and step.because == NEW_CERTIFICATE
 
 
 def without_learners_of_others(inputs: PlanningInput) -> PlanningInput:
@@ -169,7 +192,7 @@ def due_renewals_plan(
     updates = [each for each in program_renewals(inputs) if each.consumer not in without]
     of_clients: tuple[Step, ...] = (*updates, *renewals(due))
     if observed.membership.quorum.holds:
-        return plan_of(inputs, (*steps, *of_clients, *member_renewals(others, inputs)))
+        return plan_with_reloads(inputs, (*steps, *of_clients, *member_renewals(others, inputs)))
     return plan_of(inputs, (*steps, *member_renewals(others, inputs), *of_clients))
 
 

@@ -1,8 +1,9 @@
 """Decides which services start or restart, and in which order."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import PlanningInput
@@ -35,10 +36,12 @@ from etcdpilot.planning.checks.data import (
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.last_runs import last_run_of, running_releases
 from etcdpilot.planning.checks.stopped import stopped_members
-from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary
+from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary, voting
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_that_differ
+
+NEW_CERTIFICATE = Capability.RELOAD_CERTIFICATES.lack
 
 
 def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
@@ -250,6 +253,8 @@ def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, .
     host = inputs.observed.reachable[name]
     if any(map(is_authority, changed)) or newer_bundle(inputs, name):
         return "its trusted CAs have changed"
+    if awaits_reload(inputs, name, changed):
+        return NEW_CERTIFICATE
     if awaits_restart(inputs, name):
         return "its configuration was written after it started"
     return platform_of(inputs.wanted).outdated_service(inputs.wanted.member(name), host, changed)
@@ -278,6 +283,38 @@ def newer_bundle(inputs: PlanningInput, name: str) -> FileSpec | None:
     host = inputs.observed.reachable[name]
     bundles = filter(is_authority, inputs.files[name])
     return next((file for file in bundles if is_newer_than_process(file.path, host)), None)
+
+
+def awaits_reload(inputs: PlanningInput, name: str, changed: Collection[FileSpec]) -> bool:
+    """Tell whether only a restart makes this member serve its newest certificates.
+
+    These are `changed` now, or were written after its process started.
+    """
+    release = running_releases(inputs.observed).get(name)
+    if release is None or not Capability.RELOAD_CERTIFICATES.is_missing_in(release):
+        return False
+    wanted, host = inputs.wanted, inputs.observed.reachable[name]
+    if not wanted.encrypted or is_as_found(wanted, host):
+        return False
+    own = wanted.certificate_paths(wanted.member(name))
+    paths = (own.server_cert, own.peer_cert)
+    if any(file.path in paths for file in changed):
+        return True
+    return any(is_newer_than_process(path, host) for path in paths)
+
+
+def restarts_for_certificates(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Step]:
+    """Restart the voters that would go on serving their old certificates after these steps."""
+    written: Files = {}
+    for step in steps:
+        if isinstance(step, WriteFiles):
+            written |= dict(step.files)
+    reasons = {}
+    for name in voting(inputs.observed):
+        is_ours = name in inputs.wanted.names and name in inputs.observed.reachable
+        if is_ours and awaits_reload(inputs, name, written.get(name, ())):
+            reasons[name] = NEW_CERTIFICATE
+    return restarts_alone(inputs, reasons, {})
 
 
 def awaits_restart(inputs: PlanningInput, name: str) -> bool:
