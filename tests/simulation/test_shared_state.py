@@ -5,7 +5,10 @@ import shutil
 
 import pytest
 
+from etcdpilot.state.shared_document import open_document
 from etcdpilot.state.shelf import DirectoryShelf
+from etcdpilot.state.vault import ca_keys_in
+from etcdpilot.workflows.context.shared_places import own_keys
 from lab.generators.simulate import sharing
 from lab.generators.simulate.actions import edit, fault, upgrade_to
 from lab.generators.simulate.health import why_unhealthy
@@ -211,3 +214,19 @@ def test_a_plan_in_markdown_has_the_steps_and_the_differences(begin):
     assert "max-txn-ops: 128 → 201" in text and '+ETCD_MAX_TXN_OPS="201"' in text
     user.site.file.write_text("name: [")
     assert "### No plan can be made" in must(user, "plan -o markdown", code=2)
+
+
+def test_no_kept_version_has_a_ca_key_without_the_passphrase_that_it_got_later(begin, monkeypatch):
+    user = shared(begin(members=1))
+    must(user, "restart")
+    monkeypatch.setenv("ETCDPILOT_CA_PASSPHRASE", "correct horse battery")
+    with user.site.editing() as document:
+        document.setdefault("tls", {})["authority-passphrase"] = True
+    assert "loses its earlier versions" in must(user, "apply")
+    must(user, "restart")
+    files = list(sharing.store_of(user.site).rglob("*.age"))
+    identities = own_keys()
+    states = [open_document(file.read_bytes(), identities) for file in files]
+    keys = [key for state in states for key in ca_keys_in(state).values()]
+    assert len(states) == 3 and len(keys) == 6 and all("ENCRYPTED" in key for key in keys)
+    assert "no intact version 1" in must(user, "state revert 1", 2)

@@ -170,6 +170,14 @@ class RecordVault:
             with suppress(HostFailed):
                 self.vault.keep(stored)
                 self.vault.prune(stored)
+        if stored and not self._failed:
+            try:
+                self.vault.discard_exposed_keys(stored)
+            except HostFailed as error:
+                self._tell(
+                    "! Earlier versions of the state may still have unprotected CA keys. "
+                    f"{error.what} The next change tries again to delete them."
+                )
 
     # ---- writing ----
 

@@ -6,6 +6,7 @@ This decides whether to believe them. `shared_store.py` makes records of them.
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from enum import IntEnum
 from functools import cached_property, lru_cache, partial
 
 from etcdpilot.libs.envelope.keys import AgeIdentity
@@ -17,7 +18,8 @@ from etcdpilot.model.spec.shared_state import SharedStateSpec
 from etcdpilot.model.store_errors import StoreBusy
 from etcdpilot.state import shared_problems as problems
 from etcdpilot.state.last_copy import LocalCopy
-from etcdpilot.state.records import IDENTITY
+from etcdpilot.state.passphrases import is_sealed
+from etcdpilot.state.records import AUTHORITIES, IDENTITY
 from etcdpilot.state.shared_document import (
     KEPT,
     NewerFormat,
@@ -35,6 +37,14 @@ from etcdpilot.state.store_patience import BusyWait
 BEGUN = "sharing-begun"  # a local file, while the cluster file may name a state that is missing
 PRESENT, VERSIONS = "state.age", "versions"
 KEPT_NAME = re.compile(r"([0-9]{8})-[0-9a-f]{8}\.age")
+
+
+class KeyProtection(IntEnum):
+    """Says how a CA key is kept from those who can read the state, the weakest first."""
+
+    PLAIN = 0
+    SEALED = 1  # with a passphrase
+    OUTSIDE = 2  # only a signer has it
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +184,27 @@ class Vault:
                 if name not in listed and number_in(name) <= document.version.number - KEPT:
                     self.shelf.discard(f"{VERSIONS}/{name}")
 
+    def discard_exposed_keys(self, present: SharedDocument) -> None:
+        """Delete the versions that have a CA key less protected than now. Raises HostFailed.
+
+        A destroyed cluster's last version stays, unless it has one of the `present` CAs. Keys are
+        never decrypted or taken back, so the search ends at the first version that is as safe.
+        """
+        keys = ca_keys_in(present)
+        needed = min(map(protection_of, keys.values()), default=KeyProtection.PLAIN)
+        if needed is KeyProtection.PLAIN:
+            return
+        for name in self.kept_names():
+            document = self._read(f"{VERSIONS}/{name}")
+            earlier = ca_keys_in(document) if document else {}
+            if document is None or not earlier:
+                continue
+            if document.version.is_pinned and keys.keys().isdisjoint(earlier):
+                continue
+            if min(map(protection_of, earlier.values())) >= needed:
+                return
+            self.shelf.discard(f"{VERSIONS}/{name}")
+
     def kept(self, version: StateVersion) -> SharedDocument | None:
         """One that a trusted state lists. Its digest proves it, whoever has signed it."""
         found = self._read(path_of(version))
@@ -193,6 +224,22 @@ class Vault:
         with suppress(NotOpened):
             return self.opened(file.content) if file else None
         return None
+
+
+def ca_keys_in(document: SharedDocument) -> dict[bytes, str]:
+    """Return what the state has for the key of each CA that signs, by its certificate."""
+    keys = {}
+    for name, content in document.contents.items():
+        if name.rpartition("/")[0] == AUTHORITIES.folder and name.endswith(".key"):
+            certificate = document.contents.get(name.removesuffix(".key") + ".crt", b"")
+            keys[certificate] = content.decode(errors="replace")
+    return keys
+
+
+def protection_of(key: str) -> KeyProtection:
+    if "PRIVATE KEY" not in key:
+        return KeyProtection.OUTSIDE
+    return KeyProtection.SEALED if is_sealed(key) else KeyProtection.PLAIN
 
 
 def name_of(version: StateVersion) -> str:

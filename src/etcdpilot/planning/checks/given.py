@@ -310,4 +310,4 @@ def kept_key_warnings(wanted: ClusterSpec, steps: tuple[Step, ...]) -> Iterator[
     ):
         yield "Earlier exports and backups of the state keep the CA keys as they are now."
         if wanted.state is not None:
-            yield "So do the kept versions of the shared state. To purge them, delete `versions/` beside state.age afterwards."
+            yield "The shared state loses its earlier versions, because they have these keys too."
