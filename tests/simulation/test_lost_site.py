@@ -1,7 +1,6 @@
 """The hosts or the namespace are lost together with the state. One restore brings all back."""
 
 import re
-import shutil
 from unittest.mock import AsyncMock
 
 import pytest
@@ -13,11 +12,9 @@ from etcdpilot.state.records import CLIENT_CA
 from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED
-from lab.generators.simulate.world.machine import Machine
 from lab.support.extent import kill_points, only_long
+from tests.simulation.lost_sites import lose_site
 from tests.simulation.story_steps import must, wait
-
-KINDS = ("StatefulSet", "Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service", "Lease")
 
 
 def protect(user, *, is_shared=False):
@@ -33,23 +30,6 @@ def protect(user, *, is_shared=False):
         sharing.edit_keys(user, 0)
         site.must("state", "share")
     return StateFolder(site.state).read(CLIENT_CA)
-
-
-def lose_site(user):
-    world = user.world
-    if world.kubernetes:
-        for each in (x for kind in KINDS for x in list(world.kubernetes.objects.all(kind))):
-            world.kubernetes.delete(each)
-        for _ in range(3):
-            world.pass_time(60)
-    else:
-        for address, machine in world.machines.items():
-            world.power_off(machine)
-            vars(machine).update(vars(Machine(address)))
-    world.settle()
-    world.promises.forget_destroyed(world.machines.values())
-    user.site.lose_local_state()
-    shutil.rmtree(sharing.store_of(user.site), ignore_errors=True)
 
 
 def restore(user, ca):

@@ -16,7 +16,7 @@ from etcdpilot.console.selecting.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT
+from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT, EMPTY
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.workflows.commands import changes
@@ -44,6 +44,7 @@ from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_pla
 @shared(EVENTS, DIFF)
 @ALLOW_REDUCED_REDUNDANCY
 @ALLOW_REVERT
+@EMPTY
 def apply(
     call: Invocation,
     saved: str | None,
@@ -51,6 +52,7 @@ def apply(
     users: tuple[str, ...],
     reduced_redundancy: bool,
     revert: bool,
+    empty: bool,
 ) -> None:
     """Make the cluster match its file. After an interruption, run it again: it continues.
 
@@ -65,7 +67,10 @@ def apply(
         return
     cluster = call.select_cluster()
     change = changes.apply(
-        new_password=users, allow_reduced_redundancy=reduced_redundancy, allow_revert=revert
+        new_password=users,
+        allow_reduced_redundancy=reduced_redundancy,
+        allow_revert=revert,
+        empty=empty,
     )
     if saved_plan is not None:
         change = as_saved(change, cluster, saved_plan)

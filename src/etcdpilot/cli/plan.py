@@ -20,7 +20,7 @@ from etcdpilot.console.selecting.invocation import (
     shared,
     wants_details,
 )
-from etcdpilot.console.selecting.options import ALLOW_REVERT
+from etcdpilot.console.selecting.options import ALLOW_REVERT, EMPTY
 from etcdpilot.model.plans.plans import Plan
 
 
@@ -40,7 +40,8 @@ def text_of(found: Plan, call: Invocation) -> str:
     help="Write the plan to FILE. `apply FILE` carries out exactly this plan.",
 )
 @ALLOW_REVERT
-def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool) -> None:
+@EMPTY
+def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool, empty: bool) -> None:
     """Show each step of `apply`, and the new quorum if a step changes it. Changes nothing on the
     hosts."""
     from etcdpilot.workflows.commands.changes import waived
@@ -50,7 +51,7 @@ def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool) -> No
         chosen = call.select_cluster()
         files = digests_of_files(chosen.file, chosen.wanted) if out is not None else {}
         found = asyncio.run(
-            make_plan(chosen, is_saved=out is not None, waived=waived(revert=revert))
+            make_plan(chosen, is_saved=out is not None, waived=waived(revert=revert, empty=empty))
         )
         if out is not None:
             save_plan(Path(out), found, files)

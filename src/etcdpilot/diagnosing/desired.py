@@ -98,7 +98,7 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
         why = "There is a cluster file, but its cluster was not created yet, or it was destroyed."
         remedy = NOT_CREATED.fix("Create it")
         if stored := evidence.desired.stored_backups:
-            remedy = Fix(stored, "For an empty cluster:", Command("apply"))
+            remedy = Fix(stored, "For an empty cluster:", Command("apply --empty"))
     yield Finding.error("TOOL-004", CLUSTER, what, why, remedy)
 
 

@@ -131,8 +131,7 @@ class RecordSecret:
                 f"A newer etcdpilot has written {self.secret}.",
                 remedy="Upgrade etcdpilot on this machine.",
             )
-        data = (found or {}).get("data") or {}
-        contents = {name_of(key): base64.b64decode(text or "") for key, text in data.items()}
+        contents = contents_of(found)
         before, self._contents = self._contents, contents
         self._found, self._read_at = found, lease.CLOCK.seconds()
         for name in {*before, *contents}:
@@ -275,6 +274,11 @@ def name_of(key: str) -> str:
     return ESCAPED.sub(
         lambda found: b"/" if found[1] == b"_" else bytes.fromhex(found[1].decode()), key.encode()
     ).decode(errors="replace")
+
+
+def contents_of(secret: KubeObject | None) -> Contents:
+    data = (secret or {}).get("data") or {}
+    return {name_of(key): base64.b64decode(text or "") for key, text in data.items()}
 
 
 def secret_of(contents: Contents) -> KubeObject:

@@ -26,6 +26,10 @@ ALLOW_REDUCED_REDUNDANCY = renamed_option(
 )
 
 
+EMPTY = flag(
+    "--empty",
+    help="Create the cluster empty, although its store has backups of a cluster that was not destroyed.",
+)
 ALLOW_REVERT = flag(
     "--allow-revert",
     "revert",

@@ -12,6 +12,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
 from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
+from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.spec.users import operator_user
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import RecordedState
 
+EMPTY = "empty"  # if waived, a new cluster is created beside backups of its name
 STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
 
 
@@ -82,7 +84,10 @@ def with_inputs_required(context: ClusterContext, inputs: PlanningInput, full_pl
 
 
 async def with_stored_backups(context: ClusterContext, first_start: Plan) -> Plan:
-    """Add a warning to the plan of a new, empty cluster if backups of its name exist."""
+    """Refuse a new, empty cluster while backups of its name may be those of a lost one.
+
+    Its clients would take the empty data for the truth. The operator has asked its resource.
+    """
     if context.wanted.backup is None or context.wanted.backup.is_initial:
         return first_start
     from etcdpilot.workflows.context.store_survey import survey_stores
@@ -91,6 +96,15 @@ async def with_stored_backups(context: ClusterContext, first_start: Plan) -> Pla
     advice = await survey.advice()
     if not advice:
         return first_start
+    is_chosen = EMPTY in context.waived or context.wanted.is_from_resource
+    if not is_chosen and await survey.may_be_lost(context.state):
+        refusal = Refusal(
+            f"{context.wanted.name} is not created empty, because it has backups.",
+            "Its clients would find no keys, and write new ones that no restore can merge.",
+            Remedy(advice, "For an empty cluster:", Command("apply --empty")),
+            "TOOL-004",
+        )
+        return replace(first_start, refusals=(*first_start.refusals, refusal))
     warning = "This creates an empty cluster. " + advice
     return replace(first_start, warnings=(warning, *first_start.warnings))
 

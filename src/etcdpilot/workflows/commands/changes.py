@@ -33,9 +33,11 @@ def show_nothing(*progress: object) -> None:
     """Ignore what only a terminal shows."""
 
 
-def waived(*, reduced_redundancy: bool = False, revert: bool = False) -> frozenset[str]:
-    """Name the safety checks that the options `--allow-…` switch off."""
-    checks = {"reduced-redundancy": reduced_redundancy, "revert": revert}
+def waived(
+    *, reduced_redundancy: bool = False, revert: bool = False, empty: bool = False
+) -> frozenset[str]:
+    """Name the safety checks that the options `--allow-…` and `--empty` switch off."""
+    checks = {"reduced-redundancy": reduced_redundancy, "revert": revert, operations.EMPTY: empty}
     return frozenset(name for name, is_waived in checks.items() if is_waived)
 
 
@@ -44,10 +46,11 @@ def apply(
     new_password: Sequence[str] = (),
     allow_reduced_redundancy: bool = False,
     allow_revert: bool = False,
+    empty: bool = False,
 ) -> Change:
     from etcdpilot.workflows.backup.retention_cuts import with_retention_cut
 
-    checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert)
+    checks = waived(reduced_redundancy=allow_reduced_redundancy, revert=allow_revert, empty=empty)
     plan = partial(operations.plan, is_apply=True)
     change = Change(
         "apply", plan=plan, waived=checks, show_retention=with_retention_cut, applies=every_edit

@@ -7,22 +7,27 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import NotThere, SnapshotStore, StorePair, files_in
 from etcdpilot.backups.keyring import Keyring, key_text
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
+from etcdpilot.workflows.context.destroyed_clusters import is_of_destroyed
 
 GLANCE_SECONDS = 4.0  # for advice, which does not wait for a busy store
+PATIENT_SECONDS = 20.0
 
 
 @dataclass
@@ -53,6 +58,18 @@ class StoreSurvey:
                     return NewestData.of(*await chains.own()).words
         is_recorded = self.stores and self.wanted.backup and self.wanted.backup.stream
         return ("--at", "latest") if is_recorded else ("latest",)
+
+    async def may_be_lost(self, state: StateFolder) -> bool:
+        """Tell whether there are backups, and the newest is not of a cluster that was destroyed."""
+        manifests: list[Manifest] = []
+        for store in self.stores:
+            with suppress(EtcdpilotError, TimeoutError):
+                async with store_deadline(scaled(PATIENT_SECONDS), waits=True):
+                    manifests += (await list_backups(store, self.wanted.name)).manifests
+        if not manifests:
+            return bool(self.stores)
+        newest = max(manifests, key=lambda each: each.taken_at)
+        return not await is_of_destroyed(newest, self.wanted, state)
 
     async def advice(self) -> Remedy:
         """Say what speaks against an empty start. It is empty if nothing does."""

@@ -54,13 +54,12 @@ from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.open_operations import forget_destruction
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.destroyed_clusters import ARCHIVE
 from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-
-ARCHIVE = "destroyed"  # next to the state directories of other clusters
 
 
 @dataclass(frozen=True, slots=True)

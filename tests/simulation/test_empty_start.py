@@ -1,0 +1,44 @@
+"""A cluster is not created empty beside its backups, unless it was destroyed on purpose."""
+
+import shutil
+
+import pytest
+
+from lab.generators.simulate import sharing
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable
+from tests.simulation.lost_sites import lose_site
+from tests.simulation.story_steps import must, wait
+
+
+@pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])
+def test_a_lost_cluster_is_created_empty_only_with_the_option(begin, in_pods):
+    user = begin(members=1, in_pods=in_pods)
+    lose_site(user)
+    must(user, "plan", 3)
+    refused = user.type("apply")
+    assert refused.code == 3 and "restore latest" in refused.text, refused.text
+    assert not user.world.processes
+    user.world.promises.is_destroyed = True
+    assert "--empty" in followable(user, refused)[-1]
+    must(user, "plan --empty")
+    must(user, "apply --empty")
+    assert why_unhealthy(user) == ""
+
+
+@pytest.mark.parametrize("place", ["directory", "store", "Secret"])
+def test_a_destroyed_cluster_is_created_again_without_it_but_not_its_lost_successor(begin, place):
+    user = begin(members=1, in_pods=place == "Secret")
+    if place == "store":
+        sharing.edit_keys(user, 0)
+        must(user, "state share")
+    must(user, "destroy")
+    if place != "directory":
+        shutil.rmtree(user.site.file.parent / ".etcdpilot", ignore_errors=True)  # another machine
+    must(user, "apply")
+
+    if place == "directory":
+        wait(user, 1)
+        must(user, "backup save")
+        lose_site(user)
+        assert "not created empty" in must(user, "apply", 3)
