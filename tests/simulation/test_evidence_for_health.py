@@ -52,6 +52,30 @@ def test_a_listed_consumer_of_another_ca_is_an_error_for_all_until_it_is_repaire
     assert answer(doctor(user), "clients") == "yes"
 
 
+def test_a_listed_consumer_that_trusts_another_ca_is_an_error_until_it_is_repaired(begin):
+    user = begin(consumers=True)
+    files = user.world.machines[PATRONI_HOST].files
+    files["/etc/patroni/etcd/ca.crt"] = File(company.new_authority()[0])
+    report = doctor(user)
+    first = report["findings"][0]
+    assert (first["rule"], answer(report, "clients")) == ("TLS-010", "no")
+    assert "ca.crt" in first["what"]
+    assert user.type("status").code == 1
+    assert "Repaired." in user.type("repair --yes").text, user.transcript[-1]
+    assert answer(doctor(user), "clients") == "yes"
+
+
+@pytest.mark.parametrize("is_right", [True, False])
+def test_the_ca_file_of_an_api_server_must_accept_the_members(begin, is_right):
+    user = begin(origin="adopted")
+    files, authority = user.world.machines[HOSTS[0]].files, user.site.authority
+    manifest = API_SERVER.replace("ENDPOINT", "127.0.0.1:2379") + "    - --etcd-cafile=/pki/ca.crt"
+    files["/etc/kubernetes/manifests/kube-apiserver.yaml"] = File(manifest.encode())
+    files[API_CERTIFICATE] = File(company.issue(authority, "client")[0])
+    files["/pki/ca.crt"] = File((authority if is_right else company.new_authority())[0])
+    assert answer(doctor(user), "clients") == ("yes" if is_right else "no")
+
+
 @pytest.mark.parametrize(
     ("endpoint", "is_ours"),
     [("127.0.0.1:2379", True), (f"{HOSTS[1]}:2379", True), ("127.0.0.1:4001", False)],

@@ -266,6 +266,7 @@ class Consumer:
     endpoints: tuple[str, ...]
     certificate: str = ""  # the path of its client certificate
     api: ClientApi = ClientApi.GRPC
+    authorities: str = ""  # the path of the CAs with which it checks the members
 
 
 @dataclass(frozen=True, slots=True)

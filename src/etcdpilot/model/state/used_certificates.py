@@ -36,6 +36,7 @@ class UsedCertificate:
     authorities: tuple[bytes, ...] = ()
     is_of_consumer: bool = False
     endpoints: tuple[str, ...] = ()  # of that consumer, if its settings name them
+    trusts: UsedCertificate | None = None  # the file of CAs with which that one checks the members
 
     @staticmethod
     def of_consumer(
@@ -44,6 +45,10 @@ class UsedCertificate:
         """Describe the client certificate of a program that may use the cluster."""
         file = UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
         return replace(file, is_of_consumer=True, endpoints=endpoints)
+
+    def trusting(self, path: str, content: Known[bytes] | Unknown) -> UsedCertificate:
+        """Add the file of CAs that the settings of this consumer name."""
+        return replace(self, trusts=UsedCertificate(path, None, self.used_by, content, False))
 
     def has_expired(self, now: datetime) -> bool:
         """Whether the first certificate has."""

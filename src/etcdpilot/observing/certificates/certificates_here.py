@@ -130,7 +130,10 @@ def of_consumers_on(
     for consumer in consumers_in(machine.name, files_on(machine)):
         if (path := consumer.certificate) and consumer.file not in listed:
             content = read(machine, path)
-            yield UsedCertificate.of_consumer(path, consumer.program, content, consumer.endpoints)
+            file = UsedCertificate.of_consumer(path, consumer.program, content, consumer.endpoints)
+            if trusted := consumer.authorities:
+                file = file.trusting(trusted, read(machine, trusted))
+            yield file
 
 
 def read(machine: MachineAccess, path: str) -> Known[bytes] | Unknown:

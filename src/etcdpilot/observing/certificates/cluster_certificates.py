@@ -45,7 +45,8 @@ from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
     of_listed_consumer,
 )
-from etcdpilot.observing.certificates.host_certificates import CertificateInput, Shown, collect_host
+from etcdpilot.observing.certificates.consumer_trust import Served, collect_trust
+from etcdpilot.observing.certificates.host_certificates import CertificateInput, collect_host
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
 from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used
 from etcdpilot.observing.certificates.verdicts import (
@@ -80,11 +81,13 @@ async def look_at_certificates(
     trusted = anchors(state, recorded)
     files = {member.name: certificate_files(wanted, member) for member in wanted.members}
     consumers = wanted.consumers if wanted.encrypted and recorded.formed else ()
-    looked, shown, of_consumers = await asyncio.gather(
+    looked, chains, of_consumers = await asyncio.gather(
         looking or look_at_hosts(wanted, files, hosts),
         look_at_listeners(wanted, connection, trusted),
         asyncio.gather(*map(of_listed_consumer, consumers)),
     )
+    shown = {place: read_certificate(chain[0]) for place, chain in chains.items()}
+    served = {name: x for (name, purpose), x in chains.items() if purpose == Purpose.SERVER.value}
     inputs = CertificateInput(wanted, state, recorded, now, shown)
     collected: list[Collected] = [*collect_controller(inputs)] if wanted.encrypted else []
     for name, host in looked:
@@ -98,9 +101,9 @@ async def look_at_certificates(
             collected += collect_shown(name, inputs)
     client_cas = client_cas_on(looked, wanted)
     for consumer, file in zip(consumers, of_consumers, strict=True):
-        collected += collect_listed_consumer(consumer, file, client_cas, inputs)
+        collected += collect_listed_consumer(consumer, file, client_cas, served, inputs)
     if wanted.encrypted and not wanted.tls.issuer.renews_on_hosts:  # theirs are among the files
-        collected += await collect_unlisted_consumers(looked, hosts, client_cas, inputs)
+        collected += await collect_unlisted_consumers(looked, hosts, client_cas, served, inputs)
     report = judge_certificates(wanted.name, collected, now)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
     if wanted.tls.issuer.signers and recorded.rotation is None:
@@ -189,6 +192,7 @@ def collect_listed_consumer(
     consumer: ConsumerSpec,
     file: UsedCertificate | Unknown,
     client_cas: tuple[bytes, ...],
+    served: Served,
     inputs: CertificateInput,
 ) -> list[Collected]:
     """Collect its certificate. While its settings name another cluster, only the dates count."""
@@ -197,11 +201,19 @@ def collect_listed_consumer(
     remedy = issue_again(inputs.issuer, ailment=DRIFT) if inputs.wanted.issues_certificates else ""
     is_ours = not file.endpoints or addresses_from(consumer.host, inputs).are_among(file.endpoints)
     file = replace(file, authorities=client_cas if is_ours else (), is_of_consumer=is_ours)
-    return list(collect_used(consumer.title, (file,), remedy=remedy))
+    collected = list(collect_used(consumer.title, (file,), remedy=remedy))
+    if is_ours:
+        trusting = DRIFT.fix("Give it the CA") if inputs.wanted.issues_certificates else ""
+        collected += collect_trust(consumer.title, file, served, trusting)
+    return collected
 
 
 async def collect_unlisted_consumers(
-    looked: Hosts, hosts: ClusterHosts, client_cas: tuple[bytes, ...], inputs: CertificateInput
+    looked: Hosts,
+    hosts: ClusterHosts,
+    client_cas: tuple[bytes, ...],
+    served: Served,
+    inputs: CertificateInput,
 ) -> list[Collected]:
     """Collect those of programs that are found on the hosts of members, or on this machine."""
     wanted = inputs.wanted
@@ -226,6 +238,9 @@ async def collect_unlisted_consumers(
         addresses = addresses_from(wanted.member(place).host if place in reached else "", inputs)
         checked = (replace(file, authorities=client_cas) for file in files)
         collected += collect_consumers(place, checked, addresses, remedy=remedy)
+        for file in files:
+            if addresses.are_among(file.endpoints):
+                collected += collect_trust(place, file, served)
     return collected
 
 
@@ -340,7 +355,7 @@ def operator_key_matches(inputs: CertificateInput) -> bool:
 
 async def look_at_listeners(
     wanted: ClusterSpec, connection: ClusterConnection, trusted: bytes
-) -> Shown:
+) -> dict[tuple[str, str], tuple[bytes, ...]]:
     """What each listener shows to a client without a certificate. Listeners that
     cannot be reached are left out."""
     if not wanted.encrypted or not trusted:
@@ -357,7 +372,7 @@ async def look_at_listeners(
             targets[member.name, Purpose.PEER.value] = peer
     chains = await asyncio.gather(*map(chain_in_time, targets.values()))
     shown = zip(targets, chains, strict=True)
-    return {place: read_certificate(chain[0]) for place, chain in shown if chain}
+    return {place: chain for place, chain in shown if chain}
 
 
 async def chain_in_time(target: HandshakeTarget) -> tuple[bytes, ...]:

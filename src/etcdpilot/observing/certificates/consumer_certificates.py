@@ -6,14 +6,14 @@ from contextlib import suppress
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
-from etcdpilot.observing.installed.consumers import consumers_in
+from etcdpilot.observing.installed.consumers import apisix_authorities, consumers_in, document_of
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 from etcdpilot.rendering.consumer_settings import read_settings
 
@@ -25,8 +25,8 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
     """The certificate that its settings name, or else the one that etcdpilot writes for it."""
     from etcdpilot.hosts.consumer_host import open_consumer
 
-    usual = default_paths(consumer)[1]
-    paths = (*filter(None, [consumer.file]), usual)
+    usual_ca, usual, _ = default_paths(consumer)
+    paths = (*filter(None, [consumer.file]), usual, usual_ca)
     if consumer.file.startswith("/etc/kubernetes/"):
         paths += (LIKELY,)
     try:
@@ -37,11 +37,21 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
         async with open_consumer(consumer) as host:
             files = await host.look(paths, paths)
             path = next(iter(named_paths(consumer, files)[1:]), usual)
-            if path not in paths:
-                files = await host.look((path,), (path,))
+            trusted = trusted_path(consumer, files)
+            if more := tuple(each for each in (path, trusted) if each and each not in paths):
+                files = (*files, *await host.look(more, more))
     except (HostFailed, Refused) as error:
         return Unknown(error.summary)
-    return of_client(path, consumer.program.value, files, named_endpoints(consumer, files))
+    endpoints = named_endpoints(consumer, files)
+    return of_client(path, consumer.program.value, files, endpoints, trusted)
+
+
+def trusted_path(consumer: ConsumerSpec, files: Sequence[FileObservation]) -> str:
+    """Return the file of CAs with which it checks the members, if its settings name one."""
+    if consumer.program is Program.APISIX:
+        text = next((file.text for file in files if file.path == consumer.file), "")
+        return apisix_authorities(document_of(text))
+    return next(iter(named_paths(consumer, files)), "")
 
 
 def named_endpoints(consumer: ConsumerSpec, files: Iterable[FileObservation]) -> tuple[str, ...]:
@@ -63,20 +73,31 @@ async def of_consumers_beside(
     if not users:
         return []
     try:
-        files = (await driver.inspect(tuple(users))).files
+        trusted = filter(None, (each.authorities for each in users.values()))
+        files = (await driver.inspect(tuple(dict.fromkeys((*users, *trusted))))).files
     except HostFailed as error:
         why = Unknown(error.what)
         return [UsedCertificate(path, Purpose.CLIENT, x.program, why) for path, x in users.items()]
-    return [of_client(path, user.program, files, user.endpoints) for path, user in users.items()]
+    return [
+        of_client(path, user.program, files, user.endpoints, user.authorities)
+        for path, user in users.items()
+    ]
 
 
 def of_client(
-    path: str, program: str, files: Iterable[FileObservation], endpoints: tuple[str, ...] = ()
+    path: str,
+    program: str,
+    files: Sequence[FileObservation],
+    endpoints: tuple[str, ...] = (),
+    trusted: str = "",
 ) -> UsedCertificate:
+    """`trusted` is the path of its CAs, if that is known."""
+    client = UsedCertificate.of_consumer(path, program, content_of(path, files), endpoints)
+    return client.trusting(trusted, content_of(trusted, files)) if trusted else client
+
+
+def content_of(path: str, files: Iterable[FileObservation]) -> Known[bytes] | Unknown:
     text = next((file.text for file in files if file.path == path), None)
-    content = (
-        Unknown("It is missing.")
-        if text is None
-        else certificates_in(text.encode(errors="surrogateescape"))
-    )
-    return UsedCertificate.of_consumer(path, program, content, endpoints)
+    if text is None:
+        return Unknown("It is missing.")
+    return certificates_in(text.encode(errors="surrogateescape"))

@@ -20,13 +20,14 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.client_addresses import ClientAddresses, place
 from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.observing.certificates.certificates_here import CertificatesHere
+from etcdpilot.observing.certificates.consumer_trust import collect_trust
 from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
@@ -72,12 +73,21 @@ def external_report(
     shown = [each.facts for each in served if isinstance(each, CollectedCertificate) and each.facts]
     servers = (x for x in served if isinstance(x, CollectedCertificate) and x.purpose == "server")
     names = [name for each in servers if each.facts for name in each.facts.hosts]
+    of_servers = {
+        port.member: chain.value
+        for port, chain in chains.items()
+        if port.purpose is Purpose.SERVER and isinstance(chain, Known)
+    }
     files: list[Collected] = []
     for here in machines:
         local = here.client_urls
         if here.place == THIS_MACHINE:
             local += tuple(url for url in client_urls if is_own_machine(place(url)[0]))
-        files += collect_machine(here, shown, ClientAddresses.of(client_urls, local, names))
+        addresses = ClientAddresses.of(client_urls, local, names)
+        files += collect_machine(here, shown, addresses)
+        for client in here.of_consumers:
+            if addresses.are_among(client.endpoints):
+                files += collect_trust(here.place, client, of_servers)
     report = judge_certificates(name, (*files, *served), now)
     for here in machines:
         if here.kubeadm_directory:

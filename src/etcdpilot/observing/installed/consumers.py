@@ -5,6 +5,7 @@ import re
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ APISIX = "/usr/local/apisix/conf/config.yaml"
 FILES = (API_SERVER, ETCD_POD, *PATRONI, APISIX)
 SERVERS = re.compile(r"--etcd-servers=([^\s\"']+)")
 CERTIFICATE = re.compile(r"^[^#\n]*--etcd-certfile=(/[^\s\"']+)", re.MULTILINE)
+AUTHORITIES = re.compile(r"^[^#\n]*--etcd-cafile=(/[^\s\"']+)", re.MULTILINE)
 
 
 def files_here() -> Iterator[tuple[str, str]]:
@@ -56,19 +58,22 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     """`where` is the machine that has these files."""
     manifest = files.get(API_SERVER, "")
     certificate = "".join(CERTIFICATE.findall(manifest)[-1:])
-    found = [
-        Consumer("kube-apiserver", where, API_SERVER, tuple(servers[1].split(",")), certificate)
-        for servers in SERVERS.finditer(manifest)
-    ]
+    trusted = "".join(AUTHORITIES.findall(manifest)[-1:])
+    found = []
+    for servers in SERVERS.findall(manifest):
+        hosts = tuple(servers.split(","))
+        api_server = Consumer("kube-apiserver", where, API_SERVER, hosts, certificate)
+        found.append(replace(api_server, authorities=trusted))
     for path in PATRONI:
         if path in files and (hosts := patroni_hosts(files[path])):
             document = document_of(files[path])
-            certificate = patroni_certificate(document)
+            certificate, trusted = (patroni_file(document, key) for key in ("cert", "cacert"))
             api = ClientApi.GATEWAY if mappings(document, "etcd3") else ClientApi.V2
-            found.append(Consumer("Patroni", where, path, hosts, certificate, api))
+            found.append(Consumer("Patroni", where, path, hosts, certificate, api, trusted))
     if hosts := apisix_hosts(files.get(APISIX, "")):
         certificate = apisix_certificate(document_of(files[APISIX]))
-        found.append(Consumer("APISIX", where, APISIX, hosts, certificate, ClientApi.GATEWAY))
+        api, trusted = ClientApi.GATEWAY, apisix_authorities(document_of(files[APISIX]))
+        found.append(Consumer("APISIX", where, APISIX, hosts, certificate, api, trusted))
     return tuple(found)
 
 
@@ -89,17 +94,28 @@ def patroni_hosts(text: str) -> tuple[str, ...]:
     return ()
 
 
-def patroni_certificate(document: Any) -> str:
-    path = next(iter(mappings(document, "etcd3", "etcd")), {}).get("cert")
+def patroni_file(document: Any, key: str) -> str:
+    path = next(iter(mappings(document, "etcd3", "etcd")), {}).get(key)
     return absolute_or_empty(path)
 
 
-def apisix_certificate(document: Any) -> str:
+def apisix_tls(document: Any) -> dict[str, Any]:
     parents = (*mappings(document, "deployment"), document)
     sections = (
         tls for at in parents for etcd in mappings(at, "etcd") for tls in mappings(etcd, "tls")
     )
-    return absolute_or_empty(next(sections, {}).get("cert"))
+    return next(sections, {})
+
+
+def apisix_certificate(document: Any) -> str:
+    return absolute_or_empty(apisix_tls(document).get("cert"))
+
+
+def apisix_authorities(document: Any) -> str:
+    """Empty unless it verifies the members, and does so with one file."""
+    sections = (ssl for at in mappings(document, "apisix") for ssl in mappings(at, "ssl"))
+    path = absolute_or_empty(next(sections, {}).get("ssl_trusted_certificate"))
+    return "" if "," in path or apisix_tls(document).get("verify") is False else path
 
 
 def absolute_or_empty(path: Any) -> str:

@@ -66,12 +66,18 @@ async def check_managed(status: Status, context: ClusterContext) -> tuple[Status
 
 
 def any_is_refused(files: Sequence[UsedCertificate], own: TlsCredentials | None) -> bool:
-    """Tell whether a consumer has a certificate of another CA than the members', or else ours."""
+    """Tell whether a consumer has a certificate of another CA than the members', or else ours.
+
+    One that does not trust our CA gives cause for the complete check too.
+    """
     if not files:
         return False
+    from etcdpilot.observing.certificates.consumer_trust import distrusts
     from etcdpilot.observing.certificates.used_certificates import is_refused  # slow to import
 
     ours = (own.ca,) if own and own.ca else ()
+    if any(distrusts(each, ca) for each in files for ca in ours):
+        return True
     return any(is_refused(replace(each, authorities=each.authorities or ours)) for each in files)
 
 
