@@ -22,7 +22,7 @@ from etcdpilot.observing.members import leaderless
 from etcdpilot.observing.starts.data_copies import files_in, read_piece
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.workflows.backup import survivors
+from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
@@ -110,14 +110,14 @@ async def test_only_a_leaderless_minority_saves_the_look_at_all_members(
 
 @pytest.mark.parametrize("reader", ["log_end", "report_of_copy", "wal_of_copy"])
 async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch):
-    real = getattr(survivors, reader)
+    real = getattr(member_salvage, reader)
 
     def read(path):
         if "old" in path.parts:
             raise OSError(errno.EIO, "Input/output error")
         return real(path)
 
-    monkeypatch.setattr(survivors, reader, read)
+    monkeypatch.setattr(member_salvage, reader, read)
     members = {x: stopped_member(tmp_path, x, 2, WRITES) for x in MEMBERS}
     earlier = {name: EarlierReading(Mock()) for name in members}
     collector = ForeignSurvivors(members, earlier, tmp_path / "work")
