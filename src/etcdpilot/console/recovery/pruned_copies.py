@@ -103,7 +103,8 @@ class PruneRequest:
                     machines = [x.machine for x in installed if x.name not in kept.unexamined]
             home = Path(call.state) if call.state and self.data_dir else None
             pruner = CopyPruner(kept, sites, context, self.names, self.accepts_loss)
-            yield pruner, foreign_members_locked(pruner, machines, home, namespace)
+            pods = cluster.in_pods if cluster is not None else None
+            yield pruner, foreign_members_locked(pruner, machines, home, namespace, pods)
 
     def preview_text(self, pruning: CopyPruning) -> Remedy:
         gaps = [clean(f"! Not searched: {name}. {why}") for name, why in pruning.unexamined.items()]

@@ -44,9 +44,12 @@ def repair_directory(
     place = data_place(folder, installed, wal, name)
     data = MemberData(LocalMachine().run, place, installed.safe_place if installed else "")
     state = Path(call.state) if call.state else None
-    left_out = asyncio.run(repair_stopped(StoppedByUser(data, installed), run, state))
+    choice = asyncio.run(repair_stopped(StoppedByUser(data, installed), run, state))
+    left_out = choice.left_out if choice else ()
     manager = manager_of(installations, place.name)
     start = Remedy("Now start the member.", manager.after_repair if installed else None)
+    if choice and choice.quota:
+        start = Remedy(f"First give etcd at least {choice.quota}, or it refuses writes.", start)
     if not run.report.changes:
         start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
     others = manager.rejoining(left_out) if left_out else None

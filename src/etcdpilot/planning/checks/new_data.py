@@ -44,7 +44,7 @@ class NewData:
     other_release: str  # says how to give the members a newer release
     clients: Programs  # that the user must stop and start
     replaces_auth: bool = False  # the present data has authentication enabled
-    # How the members get a quota for the data. Empty if that must not hold up a rebuild.
+    # How the members get a quota for the data. Empty if it would not show before the start.
     larger_quota: Advice = ""
 
     @property
@@ -117,8 +117,16 @@ def small_quota(new: NewData) -> Iterator[Refusal | Advice]:
             Remedy(new.larger_quota, "Then run the same command again."),
             DATABASE_FULL,
         )
+    elif is_full(needed, member.quota):
+        yield f"{sizes}. It refuses writes unless it gets {option_for(new.source)}."
     else:
         yield f"{sizes}: raise quota-backend-bytes if the members raise NOSPACE"
+
+
+def quota_to_set(new: NewData) -> str:
+    """Return the option without which a member would refuse writes, or an empty text."""
+    is_needed = any(is_full(new.source.needed_quota, member.quota) for member in new.members)
+    return option_for(new.source) if is_needed else ""
 
 
 def option_for(source: RestoreSource) -> str:

@@ -4,9 +4,12 @@ Room is needed most in an outage. So neither a quorum nor most hosts are require
 deleted only on hosts that can be reached, and each of those is locked.
 """
 
+from __future__ import annotations
+
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import Busy, ClusterFailed, Refused
 from etcdpilot.model.member_refs import plain_name
@@ -18,6 +21,9 @@ from etcdpilot.workflows.change.key_lock import KeyLock
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.volume_change import places_locked
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.over_pods import FoundPods
 
 COMMAND = "backup prune"
 Confirm = Callable[[], Awaitable[None]]
@@ -45,18 +51,26 @@ async def own_cluster_locked(
 
 @asynccontextmanager
 async def foreign_members_locked(
-    pruner: CopyPruner, machines: Sequence[MachineAccess], home: Path | None, namespace: str
+    pruner: CopyPruner,
+    machines: Sequence[MachineAccess],
+    home: Path | None,
+    namespace: str,
+    pods: FoundPods | None = None,
 ) -> AsyncIterator[Confirm]:
     """Take the locks of a repair without a cluster file, and provide a function that confirms them.
 
-    A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd. The
-    lock in etcd is skipped if etcd refuses or fails, but not if it is
-    held.
+    A rebuild locks this machine, and the hosts or the chart's Lease. A rejoin has its lock in etcd,
+    which is skipped if etcd refuses or fails, but not if it is held.
     """
     context = pruner.context
     async with AsyncExitStack() as held:
+        lease = None
         if places := [each.place for each in pruner.sites]:
-            held.enter_context(places_locked(places, COMMAND, home, namespace))
+            here = held.enter_context(places_locked(places, COMMAND, home, namespace))
+            if pods is not None and pods.group.stateful_set is not None:
+                from etcdpilot.workflows.repair.chart_lock import chart_locked
+
+                lease = held.enter_context(chart_locked(pods, here))
         on_hosts = await held.enter_async_context(machines_locked(machines, COMMAND))
         if context is not None:
             state = held.enter_context(locked(context.state, COMMAND, context.clock.now()))
@@ -70,6 +84,8 @@ async def foreign_members_locked(
         async def confirm() -> None:
             """Raise LockLost unless the locks on the hosts, and that in etcd, are still ours."""
             await on_hosts.confirm()
+            if lease is not None:
+                await lease.confirm()
             if context is not None and isinstance(context.lock, KeyLock):
                 await context.lock.confirm()
 

@@ -30,6 +30,7 @@ from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import StoppedByUser, repair_stopped
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.rebuild import left_out_watch
+from tests.support.doubles.objects_in_memory import ObjectsInMemory
 from tests.unit.start_evidence import all_down
 from tests.unit.workflows.repair.broken_clusters import cluster_of, diagnosed, fault
 from tests.unit.workflows.repair.runs import unattended
@@ -84,6 +85,8 @@ class BrokenSite:
     lock: bytes = b"ours"
     free_kib: int = 1 << 30
     backup: Path | None = None
+    api: ObjectsInMemory = field(default_factory=ObjectsInMemory)  # has the Lease of a chart
+    steps_left: str = ""  # for the user of k3s
 
     def __post_init__(self):
         self.before_stop = self.after_staging = lambda: None
@@ -160,7 +163,8 @@ class BrokenSite:
         arguments = (cluster_of(evidence), diagnosed(evidence), Attempts())
         try:
             await (await self.members(*arguments)).carry_out(REBUILD, run)
-        except LeftUnhealthy:
+        except LeftUnhealthy as error:
+            self.steps_left = str(error.advice)
             if self.platform != EMBEDDED:  # it ends with the steps that the user takes
                 raise
 
@@ -178,7 +182,8 @@ class BrokenSite:
             return containers
         chart, volumes = ChartMembers(*arguments), ChartRepair.__new__(ChartRepair)
         volumes.members, volumes.examined, volumes.has_claims = self.data(), [], True
-        volumes.found = Mock(**{"group.repair_note": ""})
+        volumes.found = Mock(**{"group.repair_note": "", "kubectl.namespace": "apps"}, api=self.api)
+        volumes.found.group.stateful_set = {"metadata": {"name": "etcd"}}
         volumes.require_safe_stop, volumes.follow_rollout = Mock(), AsyncMock()
         volumes.chart = AsyncMock(stop=self.stop, start=self.start, checked=set())
         volumes.chart.is_stopped = volumes.chart.was_stopped = False

@@ -7,6 +7,7 @@ that.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import replace
 
 from etcdpilot.diagnosing.database.histories import answering_copies
@@ -19,6 +20,7 @@ from etcdpilot.diagnosing.pods.pod_faults import (
 )
 from etcdpilot.diagnosing.pods.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.hosts.lock import held_anyway
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
@@ -36,6 +38,8 @@ from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
+from etcdpilot.workflows.repair.chart_lock import chart_locked
+from etcdpilot.workflows.repair.file_steps import Confirm
 from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers, rebuild_for_rejoin
@@ -83,6 +87,7 @@ class ChartMembers(VolumeMembers):
     unusable: Collection[str] = ()
     rollout: Finding | None = None  # that goes on after a repair
     goes_back = False
+    confirm_lease: Confirm = staticmethod(held_anyway)
 
     @property
     def needs_reading(self) -> bool:
@@ -100,6 +105,14 @@ class ChartMembers(VolumeMembers):
         """Return what is known of the chart and its scripts."""
         manager = self.diagnosis.evidence.manager
         return manager if isinstance(manager, InPods) else InPods()
+
+    @contextmanager
+    def lock(self) -> Iterator[LockedState]:
+        """Lock the volumes on this machine, and with a Lease for all other machines."""
+        assert self.volumes is not None
+        with super().lock() as state, chart_locked(self.volumes.found, state) as lease:
+            self.confirm_lease = lease.confirm
+            yield state
 
     def repair_before_reading(self, cause: Finding) -> Repair:
         """Return the repair that `doctor` and a dry run name, which read no volume."""
@@ -373,7 +386,7 @@ class ChartMembers(VolumeMembers):
                     must_rebuild = cure is Cure.REBUILD or volumes.chart.is_stopped
                     if must_rebuild or await volumes.has_unfinished_rebuild():
                         site = self.site(self.data, volumes.chart, CHART, run)
-                        site.examined = volumes.examined
+                        site.examined, site.confirm_lock = volumes.examined, self.confirm_lease
                         await rebuild_in_place(site, run, repair, state)
         await volumes.chart.mark(None)
         if cure is not Cure.REMOVE:

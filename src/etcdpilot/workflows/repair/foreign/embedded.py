@@ -17,12 +17,13 @@ from etcdpilot.hosts.data_directory.member_data import MemberData, new_stamp
 from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
-from etcdpilot.model.etcd.space import quota_in
+from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION, is_full, quota_in
 from etcdpilot.model.next_step import REBUILD, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.reports.given_up import sides_of_survivors
+from etcdpilot.model.reports.room import roomy_quota
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
@@ -174,12 +175,13 @@ class EmbeddedMembers(ForeignMembers):
         member = self.hosts[next(iter(new.peer_urls))]
         manager, host, file = member.manager, member.machine.name, new.snapshot
         assert isinstance(manager, Embedded)
-        is_too_large = False
+        option = choice.quota
         if isinstance(manager, K3s):  # its restore keeps the alarms and the revision
             file = new.database
             with writing(file):
                 write_raised_snapshot(new.snapshot, file, (), new.revision)
-            is_too_large = file.stat().st_size > quota_in(member.options)
+            if is_full(file.stat().st_size, quota_in(member.options)):  # with all its history
+                option = f"`{QUOTA_OPTION}={roomy_quota(file.stat().st_size) * MIB}`"
         # A restore renames the data directory first, so the file lies beside it.
         folder, name = posixpath.dirname(member.data), f"etcdpilot-{run.id}.db"
         beside = MemberData(member.machine.run, replace(locate_member(member), data=folder))
@@ -192,9 +194,7 @@ class EmbeddedMembers(ForeignMembers):
             await beside.send(name, content)
         await beside.run("writing to", PUBLISH, name)
         run.report.changes.append(f"write {folder}/{name} on {host}")
-        quota = (
-            f"First raise `quota-backend-bytes`. {manager.options_place}" if is_too_large else ""
-        )
+        quota = f"First give each member {option}. {manager.options_place}" if option else ""
         restore = manager.restore_of(f"{folder}/{name}", host, has_others=len(self.hosts) > 1)
         stay_off = ""
         if left_out:

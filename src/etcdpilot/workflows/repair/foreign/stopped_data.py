@@ -100,8 +100,8 @@ async def has_active_unit(member: InstalledMember) -> bool:
     return state.strip() not in (b"inactive", b"failed", b"")
 
 
-async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None) -> tuple[str, ...]:
-    """Rebuild a stopped member's data directory, and name the members that this leaves out.
+async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None) -> Choice | None:
+    """Rebuild a stopped member's data directory, and return the choice of its data, if any.
 
     It is rebuilt if its data is damaged, missing or has an alarm, or if the user passes --backup or
     --rebuild. Otherwise nothing is changed. A dry run that would rebuild raises LeftUnhealthy.
@@ -140,7 +140,7 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     run.report.way_to = partial(way_in_directory, user, choice)
     if run.dry_run and run.report.plans:
         raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
-    return choice.left_out if choice else ()
+    return choice
 
 
 def way_in_directory(user: StoppedByUser, choice: Choice | None, copy: GivenUpCopy) -> WayBack:

@@ -14,13 +14,14 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
-from etcdpilot.model.etcd.space import quota_in
+from etcdpilot.model.etcd.space import is_full, quota_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.observing.restore_source import size_without_history
 from etcdpilot.planning.checks.new_data import NewData, NewMember, option_for
 from etcdpilot.workflows.members.correction_plans import fit_of
 from etcdpilot.workflows.repair.rebuild.files import NewCluster
@@ -135,18 +136,22 @@ def new_data(
     release = known_release(site, survivors) if has_backup else None
     has_auth = any(survivor.source.auth_enabled for survivor in survivors.usable)
     has_auth |= any(report.has_auth for report in survivors.reports)  # a salvage may lose it
+    if not has_backup and any(is_full(source.needed_quota, each.quota) for each in members):
+        with BoltFile.open(Path(source.path)) as database:  # the next round can compact it
+            source = replace(source, compacted_size=size_without_history(database))
     new = NewData(source, tuple(members), release, OTHER_RELEASE, clients, has_auth)
-    return replace(new, larger_quota=larger_quota(site, source)) if has_backup else new
+    return replace(new, larger_quota=larger_quota(site, source))
 
 
 def larger_quota(site: RebuildSite, source: RestoreSource) -> str:
-    """Say where the members get a quota for a backup, or nothing if their options are unknown.
+    """Say where the members get a quota for the data, or nothing if their options are unknown.
 
-    k3s and its kin write the options only when they start, so a higher quota would not show.
+    k3s and its kin write the options only when they start, so a higher quota would not show. The
+    user starts such members, and the quota becomes the first of those steps.
     """
     places = [member.place.where for member in site.members.values()]
     is_embedded = any(isinstance(each.manager, Embedded) for each in site.installed.values())
-    if is_embedded or site.rules.is_one_directory or not all(places):
+    if is_embedded or not all(places):
         return ""
     where = manager_of(tuple(site.installed.values())).options_place
     where = where or f"The options are in {listed(tuple(dict.fromkeys(places)))}."

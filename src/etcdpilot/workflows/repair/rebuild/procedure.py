@@ -49,7 +49,7 @@ async def rebuild_in_place(
         # Lock, and see how far an earlier run has got.
         hosts = () if run.dry_run else site.guarded("host locks").values()
         locks = await stack.enter_async_context(machines_locked(each.machine for each in hosts))
-        steps = stack.enter_context(file_steps(run, state, locks.confirm))
+        steps = stack.enter_context(file_steps(run, state, site.confirm_lock or locks.confirm))
         chooser = await stack.enter_async_context(choosing(site, run, repair))
         before = await files.look(members)
         if is_overtaken(before, site):

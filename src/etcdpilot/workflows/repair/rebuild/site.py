@@ -61,7 +61,7 @@ CHART = Rules(
     PeerUrls.OPTIONS,
     stops_together=True,
     without={
-        "host locks": "Pods share no host. An annotation of the StatefulSet marks the repair.",
+        "host locks": "Pods share no host. A Lease beside the StatefulSet is the lock.",
         "data in use": "A pod has no other data than its claim.",
         "probe from here": "The names of pods are known only inside Kubernetes.",
     },
@@ -104,6 +104,7 @@ class RebuildSite:
     control_planes: ControlPlanes = field(default_factory=ControlPlanes)
     edits: Mapping[str, tuple[MemberEdit, ...]] = field(default_factory=dict)  # before any start
     foreign_urls: frozenset[str] = frozenset()  # of peers, where another cluster answers now
+    confirm_lock: Callable[[], Awaitable[None]] | None = None  # in place of the hosts' locks
     prune: Command = PRUNE  # for the kept copies beside these members
 
     def guarded(self, guard: Guard) -> Mapping[str, InstalledMember]:

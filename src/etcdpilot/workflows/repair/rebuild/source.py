@@ -36,7 +36,7 @@ from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.restore_source import Terms, verify_source
-from etcdpilot.planning.checks.new_data import check_new_data
+from etcdpilot.planning.checks.new_data import check_new_data, quota_to_set
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide
 from etcdpilot.workflows.backup.losses import (
     add_survivors,
@@ -79,6 +79,7 @@ class Choice:
     left_out: tuple[str, ...]
     stored: tuple[StoredMember, ...]  # the member list of the best data
     clients: Programs  # that the user must stop and start
+    quota: str = ""  # the option that the user must set before the start, if the data needs one
 
 
 @dataclass
@@ -146,7 +147,7 @@ class Chooser:
         if data.turns_auth_off:
             needs[WITHOUT_AUTH] = "This turns authentication off."
         self.ask(plan, needs, survivors.loss)
-        return Choice(survivors, new, left_out, stored, data.clients)
+        return Choice(survivors, new, left_out, stored, data.clients, quota_to_set(data))
 
     @property
     def source_name(self) -> str:

@@ -9,7 +9,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, BLOCKER
+from etcdpilot.kube.interface import LEASE
 from etcdpilot.libs.snapshot.writer import write_snapshot
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import (
     Busy,
     HostFailed,
@@ -22,7 +24,9 @@ from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
-from etcdpilot.workflows.backup import survivors
+from etcdpilot.state.lease import ClusterLease
+from etcdpilot.state.named_object import NamedObject
+from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.repair.rebuild import clients, procedure, site
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
@@ -91,9 +95,16 @@ async def peer_urls(broken):
 
 
 async def quota(broken):
-    broken.options = {"quota-backend-bytes": "1000"}
+    broken.options = {"quota-backend-bytes": "1"}
+    await is_refused(broken, Refused, "the quota of")
+    broken.options = {"quota-backend-bytes": str(1 << 20)}
+    await broken.rebuild(ALL_OPTIONS)
+
+
+async def quota_before_the_users_start(broken):
+    broken.options = {"quota-backend-bytes": "1"}
     await broken.rebuild()
-    assert "raise quota-backend-bytes" in broken.told
+    assert "First give each member `quota-backend-bytes=" in broken.steps_left
 
 
 async def quota_for_a_backup(broken):
@@ -139,7 +150,7 @@ async def served_revisions(broken):
 async def v2_keys(broken):
     answers(broken, 1)
     export = Mock(content=b"v2", **{"copy.keys": 1})
-    broken.monkeypatch.setattr(survivors, "v2_keys_of_copy", Mock(return_value=1))
+    broken.monkeypatch.setattr(member_salvage, "v2_keys_of_copy", Mock(return_value=1))
     broken.monkeypatch.setattr(clients, "open_external", lambda _: nullcontext(Mock()))
     broken.monkeypatch.setattr(clients, "export_v2", AsyncMock(return_value=export))
     await broken.rebuild(ALL_OPTIONS)
@@ -162,6 +173,19 @@ async def lock_of_another(broken):
 
 async def lost_lock(broken):
     broken.before_stop = lambda: setattr(broken, "lock", b"free")
+    await is_refused(broken, LockLost)
+
+
+async def lease_of_another(broken):
+    place = NamedObject(broken.api, LEASE, "apps", "etcd-repair", Command("kubectl"))
+    with ClusterLease(place, print).held("repair by somebody", broken.folder):
+        await is_refused(broken, Busy, "repair by somebody")
+    await broken.rebuild()
+    assert not broken.api.objects
+
+
+async def lost_lease(broken):
+    broken.before_stop = broken.api.objects.clear
     await is_refused(broken, LockLost)
 
 
@@ -255,6 +279,8 @@ IN_USE = {
     EMBEDDED: site.EMBEDDED.without["data in use"],
     DIRECTORY: site.DIRECTORY.without["data in use"],
 }
+NO_LEASE = dict.fromkeys((SERVICES, CONTAINERS, EMBEDDED, DIRECTORY), "It is not in Kubernetes.")
+UNSEEN_QUOTA = "A higher quota would not show before the start."
 HOSTS, MANAGED = (SERVICES, CONTAINERS), (SERVICES, CONTAINERS, CHART)
 # For each guard: the platforms on which it is tried, and for each other one why it is not.
 TABLE = {
@@ -263,10 +289,11 @@ TABLE = {
     dry_run: (PLATFORMS, {}),
     newer_release: (PLATFORMS, {}),
     peer_urls: (MANAGED, {EMBEDDED: site.EMBEDDED.without["peer URLs"], DIRECTORY: ONE_MEMBER}),
-    quota: (PLATFORMS, {}),
-    quota_for_a_backup: (
-        MANAGED,
-        dict.fromkeys((EMBEDDED, DIRECTORY), "A higher quota would not show before the start."),
+    quota: ((*MANAGED, DIRECTORY), {EMBEDDED: UNSEEN_QUOTA}),
+    quota_for_a_backup: ((*MANAGED, DIRECTORY), {EMBEDDED: UNSEEN_QUOTA}),
+    quota_before_the_users_start: (
+        (EMBEDDED,),
+        dict.fromkeys((*MANAGED, DIRECTORY), "The rebuild is refused."),
     ),
     clients_are_named: (PLATFORMS, {}),
     authentication: (PLATFORMS, {}),
@@ -276,6 +303,8 @@ TABLE = {
     former_ids: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
     lock_of_another: (HOSTS, LOCKS),
     lost_lock: (HOSTS, LOCKS),
+    lease_of_another: ((CHART,), NO_LEASE),
+    lost_lease: ((CHART,), NO_LEASE),
     data_in_use: (HOSTS, IN_USE),
     running_lost_member: (PLATFORMS, {}),
     returning_lost_member: ((*MANAGED, DIRECTORY), {EMBEDDED: NO_SWAP}),
