@@ -6,7 +6,7 @@ start. So no record ever says less than has happened.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -168,9 +168,16 @@ async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> No
     others may exit soon. So is the failure of a repeated copy.
     """
     stamp = time_suffix(context) + RESCUED
+    external = next((each for each in context.installed if each.name == step.member), None)
+    in_volume = external is not None and external.engine is not None
     try:
-        async with context.driver(step.member).at_data(changes=True) as run:
-            kept = await keep_open_files(run, step.member, step.pid, step.data, stamp)
+        async with (
+            nullcontext(external.machine.run)
+            if external is not None
+            else context.driver(step.member).at_data(changes=True)
+        ) as run:
+            place = (step.data, stamp)
+            kept = await keep_open_files(run, step.member, step.pid, *place, inside=in_volume)
     except HostFailed as error:
         if not step.is_repeated:
             raise

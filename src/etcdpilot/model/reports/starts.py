@@ -335,6 +335,11 @@ class StartEvidence:
     failed_probes: frozenset[Probe] = frozenset()  # `log` or `data` says why
 
     @property
+    def holder_of_deleted_data(self) -> int | None:
+        """Return the PID of the process that has the deleted database open, if there is one."""
+        return int(self.open_database.split("/")[2]) if self.open_database else None
+
+    @property
     def idle_manager(self) -> ManagerReport | None:
         """Return the program that should start the member, if that is known not to run."""
         manager = self.block.manager if self.block else None

@@ -1,11 +1,12 @@
-"""Names the members that run on deleted or moved files, and copies these before a restore."""
+"""Names the members that run on deleted or moved files, and copies these before their stop."""
 
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
-from etcdpilot.planning.checks.stops import DELETED, WAY_OUT
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.stops import DELETED, WAY_OUT, deleted_files, needs_copy
 from etcdpilot.platforms.registry import platform_of
 
 
@@ -21,6 +22,13 @@ def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[Ke
         if holder is not None:
             data = platform_of(inputs.wanted).data_place(inputs.wanted.machine(name))
             yield KeepDeletedFiles(name, holder, data)
+
+
+def with_deleted_files_kept(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
+    """Copy the deleted files that these steps would free, first: a removed member exits at once."""
+    members = inputs.observed.membership
+    names = [each.member for each in deleted_files(inputs) if needs_copy(each, steps, members)]
+    return (*keeping_steps(inputs, names), *steps)
 
 
 def deleted_data_warnings(inputs: PlanningInput) -> Iterator[Remedy]:

@@ -16,11 +16,12 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.member_steps import PromoteLearner
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import DataEffect, Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.clocks import late_clock_refusals
 from etcdpilot.planning.checks.data import empty_restart_refusals
+from etcdpilot.planning.checks.deleted_data import with_deleted_files_kept
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import (
     learner_support_refusals,
@@ -174,6 +175,7 @@ def plan_of(
         steps = with_control_plane(inputs, steps)
         steps = with_failover_paused(inputs, steps)
         steps = with_services_tried(inputs, steps)
+        steps = with_deleted_files_kept(inputs, tuple(with_running_members(inputs, steps)))
 
     general_warnings = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
     general_warnings += tuple(unkept_data_warnings(inputs, steps))
@@ -212,9 +214,9 @@ def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
 
 def preceded_by(plan: Plan, steps: Sequence[Step]) -> Plan:
     """Put steps before a checked plan. They keep its members running, so its checks still hold."""
-    assert all(
-        Trait.HARMLESS in step.traits and step.during(plan.start) == plan.start for step in steps
-    )
+    for step in steps:
+        assert Trait.HARMLESS in step.traits or DataEffect.RESCUES in step.effects
+        assert step.during(plan.start) == plan.start
     return replace(plan, steps=(*planned_steps(steps, plan.start), *plan.steps))
 
 

@@ -14,7 +14,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import PromoteLearner
-from etcdpilot.model.steps.step_facts import DataEffect, affected
+from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.platforms.registry import platform_of
 
@@ -31,6 +31,7 @@ class PerishableData:
     member: str
     refusal: Refusal  # of a stop, with the way to save the data
     is_in_process: bool = False  # no path leads to it, but a step can copy its open files
+    rescue: Step | None = None  # that step, for an external member
 
 
 def in_deleted_files(name: str) -> PerishableData:
@@ -98,6 +99,19 @@ def stop_refusals(
         elif fate is DataEffect.REOPENS:
             what = f"{name} could crash and lose its data if it were defragmented."
             yield replace(data.refusal, what=what)
+
+
+def needs_copy(data: PerishableData, steps: Sequence[Step], members: Membership) -> bool:
+    """Tell whether these steps would free deleted files that may have writes of their own.
+
+    A voter that answers and leaves has none: the gate compares it with those that stay. To copy
+    its files would suspend it, which the quorum may not afford.
+    """
+    fate = first_decisive_effect(data, steps)
+    if not data.is_in_process or fate not in (DataEffect.STOPS, DataEffect.DISMISSES):
+        return False
+    ends_cluster = any(Trait.ENDS_CLUSTER in step.traits for step in steps)
+    return ends_cluster or members.state_of(data.member) is not MemberState.VOTING
 
 
 def stop_warnings(steps: Sequence[Step], perishable: Iterable[PerishableData]) -> Iterator[str]:

@@ -283,8 +283,8 @@ async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool
         return Unknown("reading took too long")
 
 
-async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
-    """Probe whether an external member runs on a database file that has been deleted.
+async def holder_of_deleted_data(etcd: InstalledMember) -> int | None:
+    """Return the PID of an external member if it runs on a database file that has been deleted.
 
     Raise HostFailed if its host does not say, because a stop could then free the only copy.
     """
@@ -292,7 +292,7 @@ async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
 
     run, asked = etcd.machine.run, locate_member(etcd)
     if await look_for_signs(run, asked) == Known(False):
-        return False
+        return None
     examination = await examine(run, asked, with_data=False)
     if isinstance(examination.data, Unknown) and Probe.HOST in examination.failed_probes:
         raise HostFailed(
@@ -301,7 +301,7 @@ async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
             why=f"{examination.data.why}. Its stop would free them.",
             remedy=f"Run this again. {IF_SLOW}",
         )
-    return bool(examination.open_database)
+    return examination.holder_of_deleted_data
 
 
 async def glance(

@@ -32,13 +32,14 @@ from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.member_steps import MoveLeader
+from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import MoveData
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
-from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
+from etcdpilot.workflows.change.failed_starts import holder_of_deleted_data, locate_member
 from etcdpilot.workflows.change.late_comparison import (
     gives_up_no_write,
     large_voters,
@@ -134,7 +135,7 @@ async def with_copies_checked(
         return replace(plan, refusals=(refusal,))
     given_up = [each for each in copies if affected.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
-    plan = await with_deleted_files_warning(plan, context)
+    plan = await with_deleted_files_copied(plan, context)
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
     has_quorum = any(each.leader for each in copies)
@@ -174,29 +175,25 @@ async def evidence_if_nothing_is_given_up(
     return evidence if gives_up_no_write(affected, evidence.copies) else None
 
 
-async def with_deleted_files_warning(plan: Plan, context: ClusterContext) -> Plan:
-    """Warn if the plan gives up a member's data of which no copy can be kept.
-
-    That is so if its files are deleted, and only the running process still has them open.
-    """
+async def with_deleted_files_copied(plan: Plan, context: ClusterContext) -> Plan:
+    """Copy first the data that the plan gives up, if only its running process still has it open."""
     wanted = context.wanted
-    names = {plain_name(each.member) for each in context.given_up} & wanted.names
     if not (wanted.has_hosts and wanted.abilities.has_shell):
         return plan
+    names = {plain_name(each.member) for each in context.given_up} & wanted.names
+    steps = (planned.step for planned in plan.steps)
+    names -= {plain_name(step.member) for step in steps if isinstance(step, KeepDeletedFiles)}
+    rescues = []
     for name in sorted(names):
         with suppress(HostFailed):
             host = await driver_of(wanted, name, context.hosts).inspect()
-            if host.runs_on_deleted_data:
-                warning = Remedy(
-                    f"No copy of the data of {name} can be kept: its files are deleted. To save it first:",
-                    Command("backup save given-up.db --member {}", name),
-                )
-                plan = replace(plan, warnings=(*plan.warnings, warning))
-    return plan
+            if pid := host.holder_of_deleted_data:
+                rescues.append(KeepDeletedFiles(name, pid, wanted.member(name).paths.data))
+    return preceded_by(plan, rescues)
 
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
-    """Refuse or warn if the plan stops an external member whose data would not survive that.
+    """Refuse the stop of an external member whose data would not survive it, or copy that first.
 
     For the members of a cluster file, `plan_of` has checked this already.
     """
@@ -210,17 +207,22 @@ async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
         if name in closing:
             probes.append(perishable_data(name, member))
     perishable = [data for data in await asyncio.gather(*probes) if data is not None]
-    return replace(
-        plan,
-        refusals=(*plan.refusals, *stops.stop_refusals(steps, plan.start, perishable)),
-        warnings=(*plan.warnings, *stops.stop_warnings(steps, perishable)),
-    )
+    refusals = (*plan.refusals, *stops.stop_refusals(steps, plan.start, perishable))
+    rescues, unkept = [], []
+    for data in perishable:
+        if data.rescue and not refusals and stops.needs_copy(data, steps, plan.start):
+            rescues.append(data.rescue)
+        else:
+            unkept.append(data)
+    warnings = (*plan.warnings, *stops.stop_warnings(steps, unkept))
+    return replace(preceded_by(plan, rescues), refusals=refusals, warnings=warnings)
 
 
 async def perishable_data(name: str, member: InstalledMember) -> stops.PerishableData | None:
     """Probe whether a member's data would vanish with a stop. Return None if it would last."""
-    if member.manager.has_shell and await runs_on_deleted_data(member):
-        return stops.in_deleted_files(name)
+    if member.manager.has_shell and (pid := await holder_of_deleted_data(member)):
+        rescue = KeepDeletedFiles(member.name, pid, member.data)
+        return replace(stops.in_deleted_files(name), rescue=rescue)
     if member.engine and member.engine.is_up and member.engine.stop_deletes_data:
         return stops.in_container(name)
     return None

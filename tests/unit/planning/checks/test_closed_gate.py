@@ -138,9 +138,10 @@ def test_a_plan_says_that_an_empty_dir_is_not_kept():
     },
 )
 async def test_a_member_of_somebody_else_is_examined_first(monkeypatch, is_deleted, engine, code):
-    monkeypatch.setattr(gate, "runs_on_deleted_data", AsyncMock(return_value=is_deleted))
+    monkeypatch.setattr(gate, "holder_of_deleted_data", AsyncMock(return_value=is_deleted))
     monkeypatch.setattr(gate, "locate_member", lambda member: member)
     installed = [
-        SimpleNamespace(name=x, is_hidden=False, engine=engine, manager=Manager()) for x in (A, B)
+        SimpleNamespace(name=x, is_hidden=False, engine=engine, manager=Manager(), data="/data")
+        for x in (A, B)
     ]
     assert codes((await gated([CorrectMembers((A,))], installed=installed)).refusals) == code

@@ -319,7 +319,7 @@ async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
     evidence = replace(cluster_evidence(), copies=seen)
     monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
-    monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=plan))
+    monkeypatch.setattr(gate, "with_deleted_files_copied", AsyncMock(return_value=plan))
     judged = await gate.through_gate(plan, Mock(), NO_CONSENT)
     assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
 
@@ -377,6 +377,6 @@ async def test_a_quorum_that_refuses_us_is_not_touched_without_a_comparison(
     seen = copy(A, leader=1, url=A), replace(copy(B), **files)
     evidence = replace(cluster_evidence(), members=members, copies=seen)
     affected = AffectedMembers(**{effect: frozenset({B})})
-    monkeypatch.setattr(gate, "with_deleted_files_warning", AsyncMock(return_value=PLAN))
+    monkeypatch.setattr(gate, "with_deleted_files_copied", AsyncMock(return_value=PLAN))
     judged = await gate.with_copies_checked(PLAN, affected, evidence, Mock(), NO_CONSENT)
     assert [each.invariant for each in judged.refusals] == codes

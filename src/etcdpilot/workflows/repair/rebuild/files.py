@@ -130,8 +130,7 @@ async def keep_deleted_files(members: Members, kept: list[tuple[str, str]]) -> N
             what = f"It could not be checked whether {name} runs on deleted files."
             remedy = "Its stop would free them. Run this again."
             raise HostFailed(name, what, why=f"{evidence.log.why}.", remedy=remedy)
-        if evidence.open_database:
-            pid = int(evidence.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
+        if pid := evidence.holder_of_deleted_data:
             path = await member.keep_open_files(pid)
             if not path:
                 what = f"{name} has exited, so its deleted files are gone."
