@@ -23,7 +23,7 @@ def adopt_broken(user, pick):
     shutil.rmtree(site.state)
     unchanged = user.snapshot()
     result = user.type_literally(("adopt", *(hosts if pick % 2 else on), "--name", CLUSTER))
-    if user.snapshot() != unchanged:
+    if any("/etcdpilot/adopted/" not in each[0] for each in user.snapshot() ^ unchanged):
         raise Failure("`adopt` has changed something")
     if result.code:
         raise Failure("`adopt` does not describe a broken cluster")

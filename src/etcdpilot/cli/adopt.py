@@ -47,14 +47,16 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.initial_retention import with_retention
-    from etcdpilot.workflows.members.adopt import describe
+    from etcdpilot.workflows.members.adopt import describe, remember
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     repeat_only_options()
     login, password = ExternalCluster(user=user).login()
     asked = AdoptionOptions(user=login or "", password=password, etcd_dir=etcd_dir or "", **options)
     adoption = asyncio.run(describe(asked))
-    click.echo(with_retention(adoption.text, adoption.cluster.name, Path()), nl=False)
+    text = with_retention(adoption.text, adoption.cluster.name, Path())
+    click.echo(text, nl=False)
+    warn(*remember(adoption, text))
     warn(*warnings_when_building(Version.parse(adoption.cluster.version)), *adoption.notices)
     if said := adoption_text(adoption):
         say(said, err=True)

@@ -18,6 +18,7 @@ from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.rendering import first_release
+from etcdpilot.state.adoptions import adopted_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.generations import kept_file
 from etcdpilot.workflows.change.applied_retention import recorded_file, with_agreed_timers
@@ -153,6 +154,9 @@ async def without_other_edits(
         from etcdpilot.workflows.change.pending_edits import basis_for_resource
 
         return await basis_for_resource(change, wanted, state)
+    if has_edits_since_adoption(wanted, state):
+        async with cluster_context.open_cluster(wanted, state):  # assumes its first records
+            pass
     applied = recorded_file(wanted, state)
     if applied is None or (applied.digest == digest_of(wanted.file) and kept_file(state, applied)):
         return None  # without importing the parser of cluster files, which takes 0.2 s
@@ -162,6 +166,13 @@ async def without_other_edits(
     from etcdpilot.workflows.change.pending_edits import basis_for
 
     return await basis_for(change, wanted, state, applied)
+
+
+def has_edits_since_adoption(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Tell whether the cluster has no records yet, and its file is not what `adopt` has printed."""
+    if wanted.adopted is None or wanted.file is None or state.identity() is not None:
+        return False
+    return adopted_text(wanted.name, wanted.adopted.cluster_id) not in (None, wanted.file.text)
 
 
 def replace_text(path: Path, before: str, after: str) -> None:

@@ -37,6 +37,7 @@ from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.planning.checks.applied_files import after_applying, as_begun
 from etcdpilot.rendering.marker import generation_path
+from etcdpilot.state.adoptions import forget_adopted
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
 from etcdpilot.state.records import COPIED_FOR, FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
@@ -70,6 +71,7 @@ class StageGenerations:
     needs_steps: bool = False  # without a step, the stage says nothing about `files`
     applies_retention: bool = False  # otherwise, an edit of `keep` in `files` stays pending
     has_begun: bool = False
+    has_new_file: bool = False  # it has recorded other settings as applied
     unfinished_before: tuple[SettingChange, ...] = ()  # the edits that earlier commands had begun
     # The parts of the state as the copy in the backups should have them.
     copied: dict[str, str] = field(default_factory=dict)
@@ -104,18 +106,19 @@ class StageGenerations:
     async def finish(self, file: FileText | None, *, completes: bool = False) -> None:
         """Record the finished generation, and renew the state's copy in the backups.
 
-        The copy is renewed if the recovery key is new, or steps have changed the CAs, the cluster
-        ID or the logins. This is also called if there was no step. `file` is the cluster file as it
-        is now. If the stage `completes` it, no edit of an earlier command is unfinished any more.
+        The copy is renewed if the recovery key or the applied file is new, or steps have changed
+        the CAs, the cluster ID or the logins. This is also called if there was no step. `file` is
+        the cluster file as it is now. If the stage `completes` it, no edit of an earlier command is
+        unfinished any more.
         """
         last = (file,) if self.applied_files and file is not None else ()
         first = () if self.has_begun else self.applied_files
         await self._record((*first, *last), is_finished=True, completes=completes)
         backup, state = self.context.wanted.backup, self.context.state
         has_new_key = last and backup and backup.recovery_key != state.read(COPIED_FOR)
-        if has_new_key:
+        if has_new_key or self.has_new_file:
             self.copied = {}
-        if self.has_begun or has_new_key:
+        if self.has_begun or has_new_key or self.has_new_file:
             await self._copy_state(CAS, CLUSTER_ID, LOGINS)
 
     async def _copy_state(self, *parts: str) -> None:
@@ -174,6 +177,9 @@ class StageGenerations:
         if parent is None:
             return
         state.write(GENERATION, parent)
+        self.has_new_file |= has_edits
+        if context.wanted.adopted is not None and parent.number:
+            forget_adopted(context.wanted.name, context.wanted.adopted.cluster_id)
         if files and applied is not None and applied != before:
             from etcdpilot.workflows.change.applied_file import keep_applied
 

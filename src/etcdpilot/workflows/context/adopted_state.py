@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import posixpath
+import secrets
+import socket
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 from etcdpilot.applying.ca_signer import read as read_signer_file
@@ -25,6 +29,7 @@ from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.generations import AppliedFile, Authorship, Generation
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
@@ -37,7 +42,10 @@ from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certif
 from etcdpilot.pki.keys import load_key, public_key_digest
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state import records
+from etcdpilot.state.adoptions import adopted_text
 from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.lock import user
+from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.context.machines import document_of
 
 ABOUT_TO_EXPIRE = timedelta(days=1)
@@ -61,20 +69,52 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         if markers and wanted.issues_certificates:
             return
         raise
-    if wanted.version is not None:  # of the running members, which `adopt` has found
-        runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
-        state.assume(records.LAST_RUNS, dict(sorted(runs.items())))
-    members = map(with_http, wanted.members) if creates_first_ca(wanted) else wanted.members
-    state.assume(records.MACHINES, tuple(map(document_of, members)))
     newest = (await read_generations(wanted, hosts)).newest_of({wanted.adopted.cluster_id})
+    printed = None if newest or markers else as_printed(wanted)
+    found = printed or wanted
+    if found.version is not None:  # of the running members, which `adopt` has found
+        runs = {each.name: LastRun(found.version, each.paths.data) for each in found.members}
+        state.assume(records.LAST_RUNS, dict(sorted(runs.items())))
+    members = map(with_http, found.members) if creates_first_ca(found) else found.members
+    state.assume(records.MACHINES, tuple(map(document_of, members)))
     if newest is not None and not newest.has_passwords:  # all else was just read from the hosts
         state.assume(records.GENERATION, newest)
+    elif printed is not None:
+        state.assume(records.GENERATION, first_generation(printed))
     ids = max((each.member_ids for each in markers), key=len, default=())
-    ids = ids or tuple(each for each in wanted.adopted.member_ids if each[0] in wanted.names)
+    ids = ids or tuple(each for each in wanted.adopted.member_ids if each[0] in found.names)
     state.assume(
         records.IDENTITY,
         records.Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True),
     )
+
+
+def as_printed(wanted: ClusterSpec) -> ClusterSpec | None:
+    """Return the cluster as `adopt` has printed it on this machine, or None.
+
+    There is none for kubeadm's members, which get no settings from the file.
+    """
+    assert wanted.adopted is not None
+    text = adopted_text(wanted.name, wanted.adopted.cluster_id)
+    if text is None or wanted.file is None or wanted.abilities.follows_manager:
+        return None
+    with suppress(SpecError):
+        printed, _ = interpret(text, Path(wanted.file.path))
+        if printed.adopted == wanted.adopted:
+            return printed
+    return None
+
+
+def first_generation(printed: ClusterSpec) -> Generation:
+    """Build a record in which the printed file is the applied one, so that edits are pending."""
+    from etcdpilot.clusterfile.settings import settings_of
+
+    assert printed.file is not None and printed.adopted is not None
+    made = Authorship("adopt", user(), socket.gethostname(), datetime.now(UTC))
+    digest = hashlib.sha256(printed.file.text.encode()).hexdigest()
+    applied = AppliedFile(made, digest, settings_of(printed.file.text))
+    cluster_ids = (printed.adopted.cluster_id,)
+    return Generation(0, secrets.token_hex(6), made, cluster_ids=cluster_ids, file=applied)
 
 
 async def markers_of(wanted: ClusterSpec, hosts: ClusterHosts) -> dict[str, Marker]:

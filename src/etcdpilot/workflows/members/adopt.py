@@ -61,6 +61,7 @@ from etcdpilot.planning.commands.adoption import (
 )
 from etcdpilot.releases.shelf import release_in
 from etcdpilot.rendering.marker import read_marker
+from etcdpilot.state.adoptions import keep_adopted
 from etcdpilot.workflows.context.adopted_state import first_access
 from etcdpilot.workflows.members import adoption_effects
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
@@ -94,6 +95,18 @@ async def describe(asked: AdoptionOptions) -> Adoption:
             remedy="See how it was started, on each host:\n    ps -fC etcd",
             code="REF-033",
         ) from error
+
+
+def remember(adoption: Adoption, text: str) -> tuple[str, ...]:
+    """Keep the printed `text`, so that later edits count as pending. Return a warning if not."""
+    try:
+        keep_adopted(adoption.cluster.name, adoption.cluster.cluster_id, text)
+    except OSError as error:
+        return (
+            f"No copy of this file could be kept: {error.strerror}. Until the first change, every "
+            "command takes your edits of it as applied.",
+        )
+    return ()
 
 
 async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:

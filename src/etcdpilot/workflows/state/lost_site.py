@@ -121,7 +121,7 @@ class SiteState:
         state = StateFolder(self.cluster.state)
         records = self.records or (exported_records(state) if knows_cluster(state) else {})
         if self.forgets_hosts:
-            records = without_hosts(records)
+            records = without_hosts(records, self.cluster.wanted)
         files = COPIED if self.cluster.wanted.tls.issuer.provided_files else ()
         return standing_in(state.root, records | self.rehearsal, files)
 
@@ -135,7 +135,7 @@ class SiteState:
                 import_state(state, cluster.wanted.name, records, self.name, tuple(words))
                 tell(f"The state from {self.name} is in {cluster.places.whole} now.")
             elif self.forgets_hosts:
-                kept = without_hosts(exported_records(state))
+                kept = without_hosts(exported_records(state), cluster.wanted)
                 # The generation is last: until it changes, the same command comes here again.
                 for name in (*sorted(ABOUT_HOSTS), GENERATION.name):
                     state.write(file_record(name), kept.get(name))

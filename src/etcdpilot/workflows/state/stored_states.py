@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -17,6 +18,7 @@ from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.generations import AppliedFile
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import (
@@ -168,7 +170,7 @@ async def copy_for_lost_site(
         request.tell(f"! {name} is older than the data. Passwords may have been changed since.")
     if own and timeline_of(own[-1]) not in Lineage.of(state_in(found)).timelines:
         found = with_later_restores(found, stored.attribution.history_of(timeline_of(own[-1])))
-    return name, without_hosts(found)
+    return name, without_hosts(found, wanted)
 
 
 def with_later_restores(found: dict[str, bytes], history: Lineage) -> dict[str, bytes]:
@@ -213,16 +215,42 @@ def believed_copy(
     raise Refused(what, why=why, remedy=Remedy("If you trust the store:", trusting), code="BAK-015")
 
 
-def without_hosts(found: dict[str, bytes]) -> dict[str, bytes]:
-    """Leave out what a state knows of its lost hosts, and the unfinished work on them."""
+def without_hosts(found: dict[str, bytes], site: ClusterSpec | None = None) -> dict[str, bytes]:
+    """Leave out what a state knows of its lost hosts, and the unfinished work on them.
+
+    The applied cluster file stays only if the new `site` is given, and gets the machines of that.
+    """
     operations = state_in(found).read(OPERATIONS)
     kept = {name: content for name, content in found.items() if name not in ABOUT_HOSTS}
     if rotations := OPERATIONS.content_of(tuple(each for each in operations if each.rotation)):
         kept[OPERATIONS.name] = rotations  # its phase decides which CA signs
     if generation := state_in(found).read(GENERATION):
-        # Only the hosts knew which cluster file was applied last.
-        kept[GENERATION.name] = GENERATION.content_of(replace(generation, file=None)) or b""
+        applied = at_site(generation.file, site) if generation.file and site else None
+        kept[GENERATION.name] = GENERATION.content_of(replace(generation, file=applied)) or b""
     return kept
+
+
+def at_site(applied: AppliedFile, site: ClusterSpec) -> AppliedFile | None:
+    """Return the applied file with the machines and consumers that the cluster file has now.
+
+    Its other edits stay pending. The history is dropped, so that no file counts as outdated.
+    """
+    from etcdpilot.clusterfile.settings import settings_of
+    from etcdpilot.planning.checks.applied_files import differences, in_force, is_tunable
+    from etcdpilot.planning.repair.goal import with_values
+    from etcdpilot.workflows.change.restore_edits import OF_SITE
+
+    if site.file is None:
+        return None
+    written = settings_of(site.file.text)
+    settings = in_force(applied, written)
+    of_site = {}
+    for edit in differences(settings, written):
+        if re.match(OF_SITE, edit.key) and not is_tunable(edit.key):
+            of_site[edit.key] = edit.after
+    settings = with_values(settings, of_site)
+    digest = applied.digest if settings == applied.settings else ""  # of no text
+    return AppliedFile(applied.made, digest, settings)
 
 
 async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, bytes]]:
