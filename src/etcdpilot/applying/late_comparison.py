@@ -150,7 +150,7 @@ async def remove_learner(name: str, context: StepContext) -> None:
     entry = await entry_of(name, context)
     if entry is None or not entry.is_learner:
         return
-    context.tell(f"! {name} is removed again: the members have different keys.")
+    context.tell(f"! {name} is removed again: the members have different data.")
     await remove(RemoveMember(name, as_hex(entry.id), ""), context)
     if context.wanted.has_hosts:
         await context.driver(name).stop()  # or it would seem to block its own port
@@ -159,7 +159,7 @@ async def remove_learner(name: str, context: StepContext) -> None:
 def voters_differ(name: str, difference: Difference) -> VotersDiffer:
     """Build the error for a learner that was not promoted beside members with different keys."""
     return VotersDiffer(
-        f"{name} was not promoted, because the members have different keys.",
+        f"{name} was not promoted, because the members have different {difference.subject}.",
         why=f"{difference.culprits}; {difference.text}.",
         remedy=Remedy("To choose whose data to keep:", Command("repair")),
     )

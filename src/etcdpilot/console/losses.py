@@ -104,6 +104,7 @@ def conflict_document(conflict: RecordConflict) -> dict[str, Any]:
         "other": conflict.other,
         "records": conflict.records,
         "keys": [printable(key) for key in conflict.keys],
+        "entries": list(conflict.entries),
         "corrected": conflict.is_corrected,
     }
 

@@ -1,7 +1,7 @@
 """Describes records that differ between two copies of the data, although they have one revision."""
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.sentences import listed, printable
+from etcdpilot.model.sentences import clean, listed, printable
 from etcdpilot.model.units import plural
 
 NAMED_KEYS = 10
@@ -17,12 +17,13 @@ class RecordConflict:
     keys: tuple[bytes, ...]  # of the first records
     is_corrected: bool = False  # a checksum vouches for `other`, so its records were taken
     needs_consent: bool = True  # before a cluster is rebuilt from either of the two
+    entries: tuple[str, ...] = ()  # users, roles and leases, such as `user alice`
 
     @property
     def keys_text(self) -> str:
-        """Name the first keys, and say whether there are more."""
-        names = tuple(map(printable, self.keys[:NAMED_KEYS]))
-        return listed((*names, "others") if self.keys[NAMED_KEYS:] else names)
+        """Name the first keys and entries, and say whether there are more."""
+        names = (*map(printable, self.keys[: NAMED_KEYS + 1]), *map(clean, self.entries))
+        return listed((*names[:NAMED_KEYS], "others") if names[NAMED_KEYS:] else names)
 
     @property
     def sentence(self) -> str:

@@ -16,6 +16,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.recovery.backup_stores import Finder
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.libs.salvage.common_records import compare_records
+from etcdpilot.libs.salvage.common_tables import differing_entries
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
@@ -71,10 +72,13 @@ def compare(
     found = compare_records(
         chosen.path, other.path, upto=min(own, theirs), must_be_complete=True, scratch=scratch
     )
-    if not found.count:
+    entries = differing_entries(chosen.path, other.path)
+    if not (found.count or entries):
         return None, theirs == own
     keys = dict.fromkeys(key for keys in found.keys.values() for key in keys if key)
-    return RecordConflict(chosen.name, other.name, found.count, tuple(keys)), theirs == own
+    count = found.count + len(entries)
+    conflict = RecordConflict(chosen.name, other.name, count, tuple(keys), entries=entries)
+    return conflict, theirs == own
 
 
 def choice_refusal(

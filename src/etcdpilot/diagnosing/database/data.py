@@ -44,10 +44,11 @@ def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report members whose hashes show different keys or values at the same revision."""
     for difference in differences_in(evidence):
         outliers = difference.outliers
+        subject = "keys or values" if difference.subject == "keys" else difference.subject
         yield Finding.critical(
             "DATA-002",
             listed(outliers) if outliers else CLUSTER,
-            f"The members hold different keys or values. {difference.text[0].upper()}{difference.text[1:]}.",
+            f"The members hold different {subject}. {difference.text[0].upper()}{difference.text[1:]}.",
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
             replacement_advice(evidence, outliers[0])
             if outliers

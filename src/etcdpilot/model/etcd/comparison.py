@@ -11,12 +11,13 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import HashOfKeys, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown, known_values
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.sentences import clean, listed
 
 # While etcd computes its hash of keys, that member commits nothing (hashByRev in
 # server/storage/mvcc/kvstore.go), and it goes on if the caller gives up. Up to this size, that
 # takes no longer than a slow commit. Gigabytes that are not in the page cache take minutes.
 LARGEST_TO_HASH = 32 * 2**20
+NAMED = 5  # of the users, roles and leases that differ
 
 
 def is_quick_to_hash(status: MemberStatus) -> bool:
@@ -45,6 +46,16 @@ class HashOfPresentKeys:
 
 
 @dataclass(frozen=True, slots=True)
+class HashOfTables:
+    """In place of a hash of keys if those are equal at `revision`, but the members differ in users,
+    roles or leases. It covers only these `entries`, such as `user alice`."""
+
+    hash: int
+    revision: int
+    entries: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class LastRevision:
     """In place of a hash if a member lacks writes. `reached`: how far this one has got towards
     `revision`, which another member had before this one answered a linearizable read."""
@@ -65,7 +76,7 @@ class MatchingKeys:
     compared_at: datetime
 
 
-Hash = HashOfKeys | HashOfPresentKeys
+Hash = HashOfKeys | HashOfPresentKeys | HashOfTables
 Digest = Hash | LastRevision
 Digests = dict[str, Known[Digest] | Unknown]
 
@@ -78,6 +89,11 @@ class DataDiffers:
     hashes: tuple[tuple[str, int], ...]
     outliers: tuple[str, ...]
     of_present_keys: bool
+    entries: tuple[str, ...] = ()  # the users, roles and leases that differ, if the keys do not
+
+    @property
+    def subject(self) -> str:
+        return "users, roles or leases" if self.entries else "keys"
 
     @property
     def sides(self) -> tuple[tuple[str, ...], ...]:
@@ -87,6 +103,9 @@ class DataDiffers:
 
     @property
     def text(self) -> str:
+        if self.entries:
+            named = (*self.entries[:NAMED], "others") if self.entries[NAMED:] else self.entries
+            return f"they differ in {clean(listed(named))}"
         hashes = ", ".join(f"{name} {value:08x}" for name, value in self.hashes)
         what = "of the present keys " if self.of_present_keys else ""
         return f"hashes {what}at revision {self.revision}: {hashes}"
@@ -109,6 +128,8 @@ class WritesAreMissing:
     outliers: tuple[str, ...]
     complete: tuple[str, ...] = ()  # the members that have them
 
+    subject = "keys"
+
     @property
     def sides(self) -> tuple[tuple[str, ...], ...]:
         """The member with the newest revision may have stopped answering."""
@@ -129,12 +150,12 @@ class WritesAreMissing:
 def comparable(digests: Mapping[str, Digest]) -> list[dict[str, Hash]]:
     """Groups of at least two members. Hashes can be compared only at one revision, and after the
     same compaction."""
-    groups: dict[tuple[int, int | None], dict[str, Hash]] = defaultdict(dict)
+    groups: dict[tuple[type, int, int | None], dict[str, Hash]] = defaultdict(dict)
     for name, digest in digests.items():
         if isinstance(digest, LastRevision):
             continue
         compaction = digest.compact_revision if isinstance(digest, HashOfKeys) else None
-        groups[digest.revision, compaction][name] = digest
+        groups[type(digest), digest.revision, compaction][name] = digest
     return [group for group in groups.values() if len(group) > 1]
 
 
@@ -167,6 +188,7 @@ def differences(
                 tuple((name, each.hash) for name, each in group.items()),
                 outliers if votes(group.keys() - outliers) > len(outliers) else (),
                 isinstance(first, HashOfPresentKeys),
+                first.entries if isinstance(first, HashOfTables) else (),
             )
 
 

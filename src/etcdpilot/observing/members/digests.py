@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.key_value import KeyValue
 
 ANSWER_SECONDS, PATIENT_SECONDS = 2.0, 60.0  # for one call
+TABLE_SECONDS = 10.0  # for one request for users or roles, which needs the quorum
 BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
 # Large values can follow small ones, and a member holds a whole page in its memory.
 KEYS_OF_A_PAGE = 1000
@@ -84,11 +85,29 @@ async def digests_of(
     if any(differences(known)):
         return hashes
     ends = await last_revisions(members)
-    return (
-        hashes | {name: Known(each) for name, each in ends.items()}
-        if any(differences(ends))
-        else hashes
-    )
+    if any(differences(ends)):
+        return hashes | {name: Known(each) for name, each in ends.items()}
+    if effort is Effort.NONE or writes_are_refused:
+        return hashes
+    within = scaled(TABLE_SECONDS if effort is Effort.COMPLETE else ANSWER_SECONDS)
+    return hashes | await digests_of_tables({name: members[name] for name in known}, within)
+
+
+async def digests_of_tables(members: Mapping[str, AnsweringMember], within: float) -> Digests:
+    """Return digests that replace those of equal keys: if users, roles or leases differ, or could
+    not be read. Only voters with a leader tell theirs."""
+    from etcdpilot.observing.members.table_digests import differing_tables
+
+    voters = {
+        name: (each.client, each.status)
+        for name, each in members.items()
+        if each.status.leader and not each.status.is_learner
+    }
+    digests: Digests = {}
+    if len(voters) > 1:
+        for name, each in (await differing_tables(voters, within)).items():
+            digests[name] = without_digest(each) if isinstance(each, ClusterFailed) else each
+    return digests
 
 
 async def last_revisions(members: Mapping[str, AnsweringMember]) -> dict[str, LastRevision]:

@@ -16,6 +16,7 @@ from etcdpilot.libs.salvage.common_records import (
     compare_records,
     write_corrected,
 )
+from etcdpilot.libs.salvage.common_tables import differing_entries
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions, records
 from etcdpilot.libs.snapshot.records import key_value, revision_of
@@ -88,6 +89,8 @@ class CrossCheck:
         if member.source.sha256 == other.source.sha256 and not (member.base or other.base):
             self.confirmed |= dict.fromkeys((member.name, other.name), member.source.revision)
             return
+        if is_related and are_exact:
+            self.compare_tables(member, other)
         found = compare_records(
             Path(member.source.path),
             Path(other.source.path),
@@ -114,6 +117,12 @@ class CrossCheck:
             if is_related:
                 self.confirm(member, other, found.upto)
         self.conflicts.append(conflict)
+
+    def compare_tables(self, member: Survivor, other: Survivor) -> None:
+        """Note a conflict of users, roles or leases. No order of them shows which side is right."""
+        if entries := differing_entries(Path(member.source.path), Path(other.source.path)):
+            conflict = RecordConflict(member.name, other.name, len(entries), (), entries=entries)
+            self.conflicts.append(conflict)
 
     def confirm(self, copy: Survivor, other: Survivor, upto: int) -> None:
         """Note that `other` confirms the keys up to this revision, unless it has compacted it.

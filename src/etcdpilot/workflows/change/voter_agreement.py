@@ -152,7 +152,7 @@ def difference_refusal(
             *(Command("member remove {}", name) for name in names),
         )
     return Refusal(
-        "No member can join while the voters have different keys.",
+        f"No member can join while the voters have different {difference.subject}.",
         f"{difference.culprits}; {difference.text}.",
         remedy,
         DIFFERENT_DATA,
