@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left
 from dataclasses import dataclass, field, replace
+from itertools import count
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -44,6 +45,7 @@ class Cluster:
     busy: bool = False
     behind: dict = field(default_factory=dict)  # by name: the revisions that a member lacks
     catches_up: bool = True
+    leases: object = lambda name: ()  # is called for each reading
 
     def status(self, name):
         header = Header(1, ord(name), self.revision - self.behind.get(name, 0), 1)
@@ -86,7 +88,12 @@ class Cluster:
 
         snapshot = Mock(side_effect=ClusterFailed("Only root gets a snapshot."))
         maintenance = SimpleNamespace(hash_of_keys=hash_of_keys, status=status, snapshot=snapshot)
-        return SimpleNamespace(maintenance=maintenance, kv=SimpleNamespace(range=read, get=get))
+        return SimpleNamespace(
+            maintenance=maintenance,
+            kv=SimpleNamespace(range=read, get=get),
+            auth=AsyncMock(**{"users.return_value": (), "roles.return_value": ()}),
+            leases=SimpleNamespace(list=AsyncMock(side_effect=lambda timeout: self.leases(name))),
+        )
 
     async def proof(self, *alarms):
         endpoints = {name: Endpoint(name, 2379, secure=False) for name in "abc"}
@@ -100,6 +107,22 @@ class Cluster:
             name: digests.AnsweringMember(self.at(name), self.status(name)) for name in "abc"
         }
         return await digests.digests_of(sources, effort)
+
+
+async def test_a_lease_that_one_member_keeps_lacking_is_a_difference():
+    cluster = Cluster(SMALL, leases=lambda name: (1,) if name == "b" else (1, 0xAB))
+    assert (await cluster.proof()).why == "b differs from the others; they differ in lease ab"
+
+
+@pytest.mark.parametrize("life", [1, 2, 4, 5, 7])
+async def test_leases_that_come_and_go_during_the_comparison_are_none(life):
+    moments = count()
+
+    def leases(name):
+        now = next(moments)
+        return range(now, now + life)
+
+    assert (await Cluster(SMALL, leases=leases).proof()).holds
 
 
 async def test_a_small_database_is_hashed_by_one_member_after_the_other():
