@@ -239,7 +239,7 @@ def test_a_restore_into_a_successor_says_how_to_get_the_cas_back(begin):
     user = begin(members=1)
     ca = protect(user)
     lose_site(user)
-    user.site.must("apply")
+    user.site.must("apply", "--empty")
     lineage = re.search(r"Lineages: (\w+)", user.type("restore latest").text)[1]
     for command in advised(user.type(f"restore latest --lineage {lineage}"))[:2]:
         result = user.type(command.replace("FILE", str(user.site.home / "recovery.key")))

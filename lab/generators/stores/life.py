@@ -170,7 +170,7 @@ class Life(Judge):
     def build_cluster(self, predecessor=None):
         self.site.timeline = Timeline(Cluster(predecessor=predecessor), {0: {}})
         self.site.clone = None
-        ended = self.must("apply --yes")
+        ended = self.must("apply --yes --empty")  # the store may have backups of this name
         self.site.hand_out_certificates()
         self.site.cluster.ids.append(self.hosts.cluster_id(self.site))
         return ended

@@ -141,7 +141,7 @@ def return_with_export(life, meanwhile):
 
 
 def start_empty(life):
-    """The hosts and the state are lost, and the user runs `apply` in place of `restore`."""
+    """The hosts and the state are lost, and the user runs `apply --empty` in place of `restore`."""
     lost = life.site.cluster
     life.hosts.wipe(life.site)
     forget_state(life)

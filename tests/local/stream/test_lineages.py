@@ -46,7 +46,7 @@ def test_a_successor_with_the_same_id_leaves_the_old_backups_and_can_restore_the
     with cluster.recorder():
         old = stored(cluster)
     lose(cluster)
-    cluster.run("apply", "--yes")
+    cluster.run("apply", "--yes", "--empty")
     assert "BAK-010" in cluster.run("kv", "undo", "/", "--backup", "latest", "--yes", code=3).err
     with cluster.recorder():
         assert "Another cluster" in cluster.log
@@ -66,7 +66,7 @@ def test_without_a_state_the_user_chooses_between_two_lineages(cluster):
     cluster.run("kv", "put", "/a", "old")
     lineage = cluster.run("backup", "save", "-o", "json").document["manifest"]["lineage"]
     lose(cluster)
-    cluster.run("apply", "--yes")
+    cluster.run("apply", "--yes", "--empty")
     cluster.run("backup", "save")
     lose(cluster)
     assert lineage in cluster.run("backup", "list").out

@@ -42,7 +42,7 @@ def test_a_copy_that_nothing_proves_needs_its_own_confirmation(cluster):
         until(lambda: cluster.read("--at", "latest", "--store", "second") == "recorded", 180)
     lose(cluster)
     shutil.rmtree(cluster.path / "first")
-    assert "restore --at latest" in cluster.run("plan").out
+    assert "restore --at latest" in cluster.run("plan", code=3).out
     refusal = cluster.run(*RESTORE, "--without-signature", code=3).err
     assert not (cluster.state / "identity.json").exists()
     trusting = re.search("restore .*--trust-state-copy.*", refusal)[0].split()
@@ -57,7 +57,7 @@ def test_an_empty_successor_is_not_restored_unasked(cluster):
     signer = re.search(r"signed-by: \[.*\]", cluster.run("backup", "save").err)[0]
     cluster.edit("backup:\n", f"backup:\n  {signer}\n")
     lose(cluster)
-    cluster.run("apply", "--yes")
+    cluster.run("apply", "--yes", "--empty")
     cluster.run("backup", "save")
     refusal = cluster.run("restore", "latest", *RESTORE[3:], code=3).err
     cluster.run(*re.search("restore .*--lineage.*", refusal)[0].split(), "--yes")

@@ -490,7 +490,8 @@ DIAGNOSES: dict[str, Explanation] = {
         "The cluster does not exist",
         "There is a cluster file, but its cluster was not created completely, or it was destroyed.",
         "There is nothing to diagnose.",
-        "`etcdpilot apply` creates the cluster. `etcdpilot check hosts` checks its hosts before that.",
+        "`etcdpilot apply` creates the cluster. `etcdpilot check hosts` checks its hosts before that. "
+        "Beside the backups of a lost cluster, restore that, or pass `--empty`.",
     ),
     "TOOL-005": Explanation(
         "The state or the cluster file of this machine is outdated",
