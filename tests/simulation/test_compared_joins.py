@@ -63,11 +63,8 @@ def test_a_replacement_does_not_vote_for_the_wrong_value_of_a_large_leader(begin
     data_of(user, "etcd-0").wrong_key = KEY
     fault(user, loss, 2)
     refused = user.type("member replace etcd-2 --yes")
-    assert refused.code in (3, 4) and "different keys" in refused.text, refused.text
+    assert refused.code == 4 and "different keys" in refused.text, refused.text
     assert wrong_voters(user) == ["etcd-0"]
-
-    if loss == "stop":
-        assert "Not checked: whether the members have the same keys" in must(user, "repair --yes")
     keep_data_of(user, "etcd-1")
     assert not wrong_voters(user) and not why_unhealthy(user)
 
@@ -149,8 +146,17 @@ def test_a_large_cluster_of_one_grows(begin, origin):
 def test_a_large_cluster_of_five_replaces_a_member_that_is_down(begin, loss):
     user = fill(begin(tls="off", members=5))
     fault(user, loss, 4)
-    assert "not compared" not in must(user, "member replace etcd-4 --yes")
+    said = must(user, "member replace etcd-4 --yes")
+    assert "not compared" not in said
+    assert "to voter, if etcd-0, etcd-1, etcd-2 and etcd-3 have the same keys" in said
     assert len(voters(user)) == 5
+
+
+def test_a_large_member_that_serves_is_compared_before_it_leaves(begin):
+    user = fill(begin(tls="off"))
+    data_of(user, "etcd-0").wrong_key = KEY
+    refused = user.type("member replace etcd-2 --yes")
+    assert refused.code == 3 and not refused.events("done"), refused.text
 
 
 def test_repair_replaces_two_large_voters_of_five_that_differ(begin):

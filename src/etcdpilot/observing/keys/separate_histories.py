@@ -62,7 +62,10 @@ async def log_served_by(member: CoreClient) -> RaftLog:
 
 
 async def data_served_by(member: CoreClient) -> DataReport:
-    """Ask for a sample of its keys, which needs no quorum."""
+    """Ask for a sample of its keys, which needs no quorum.
+
+    The values of a large database may have megabytes, so they are fetched one by one.
+    """
     report = DataReport(unchecked="its keys")
     with suppress(ClusterFailed):
         status = await member.maintenance.status(timeout=DECIDING_SECONDS)
@@ -75,11 +78,22 @@ async def data_served_by(member: CoreClient) -> DataReport:
             sort_by=SortBy.MOD_REVISION if is_small else None,
             descending=is_small,
             serializable=True,
+            keys_only=not is_small,
             timeout=DECIDING_SECONDS,
         )
-        writes = tuple(map(digested, answer.kvs[:SAMPLES]))
+        sample: Sequence[KeyValue] = answer.kvs[:SAMPLES]
+        writes = tuple(map(digested, sample)) if is_small else await present_writes(member, sample)
         report = replace(report, keys=answer.count, writes=writes)
     return report
+
+
+async def present_writes(member: CoreClient, keys: Sequence[KeyValue]) -> tuple[KeyValue, ...]:
+    """Read the last write of each of these keys that still exists, and digest its value."""
+    writes: list[KeyValue] = []
+    for each in keys:
+        answer = await member.kv.range(each.key, serializable=True, timeout=DECIDING_SECONDS)
+        writes += map(digested, answer.kvs)
+    return tuple(writes)
 
 
 async def search_writes(member: CoreClient, data: DataReport) -> Relation:

@@ -277,9 +277,10 @@ class PageByPage:
         if first := next(iter(pages.values()), None):
             self._pager.turn(first)
             self._report(first)
-            # The next values may be far larger than these, so the mean of all counts too.
+            # The next values may be far larger than these, so the mean of all counts too. The
+            # pages of all members are in memory at once.
             keys = self._keys + self._pager.keys_left
-            fitting = PAGE_BYTES * keys // max(1, self._in_use)
+            fitting = PAGE_BYTES * keys // max(1, self._in_use * len(pages))
             self._pager.limit = max(1, min(self._pager.limit, fitting))
 
     async def _read_page(self) -> dict[str, RangeResult]:

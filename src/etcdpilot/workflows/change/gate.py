@@ -18,6 +18,7 @@ from etcdpilot.diagnosing.database.histories import split_finding, steps_to_give
 from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import Effort
@@ -86,6 +87,8 @@ async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) ->
         return plan
     is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected)
     late = await large_voters(plan, context) if is_owed or may_wait else ()
+    if late:
+        return_large_blocks(ABOVE_LEAVES)
     if late and is_owed:
         plan = with_late_comparison(plan, late)
     if not affected.is_any:
@@ -167,12 +170,12 @@ async def with_copies_checked(
 async def evidence_if_nothing_is_given_up(
     plan: Plan, affected: AffectedMembers, context: ClusterContext
 ) -> ClusterEvidence | None:
-    """Return the evidence without a comparison of keys, if no member leaves with any write."""
+    """Return the evidence without a comparison of keys, if the plan gives up no write."""
     hosts_of_replaced = map(plain_name, affected.removed)  # if they are replaced in place
     names = affected.set_aside.union(affected.removed, hosts_of_replaced)
     leaving = replace(affected, set_aside=names)
     evidence = await evidence_for_plan(context, leaving, Effort.NONE, plan)
-    return evidence if gives_up_no_write(affected, evidence.copies) else None
+    return evidence if gives_up_no_write(plan, affected, evidence.copies) else None
 
 
 async def with_deleted_files_copied(plan: Plan, context: ClusterContext) -> Plan:

@@ -1,8 +1,8 @@
 """Decides whether the keys of the voters may be compared while a learner fills, instead of before.
 
 The comparison keeps a joining member from voting for wrong data, and keeps the right data from
-being given up for it. A learner does not vote. So if the plan gives up no data, only the promotion
-has to wait. `applying/late_comparison.py` then compares.
+being given up for it. A learner does not vote. So if the plan gives up no write and no vote, only
+the promotion has to wait. `applying/late_comparison.py` then compares.
 """
 
 from collections.abc import Sequence
@@ -10,10 +10,11 @@ from collections.abc import Sequence
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner
 from etcdpilot.observing.members.member_status import ask_only
-from etcdpilot.planning.checks.copies import AffectedMembers, is_among
+from etcdpilot.planning.checks.copies import WORKING, AffectedMembers, is_among
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
@@ -51,10 +52,24 @@ async def large_voters(plan: Plan, context: ClusterContext) -> tuple[str, ...]:
     return tuple(sorted(statuses)) if is_large and len(statuses) > 1 else ()
 
 
-def gives_up_no_write(affected: AffectedMembers, copies: Sequence[DataCopy]) -> bool:
-    """Tell whether the data of each member that leaves was read, and has no write."""
+def gives_up_no_write(plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy]) -> bool:
+    """Tell whether the data of each member that leaves was read, and has no write of its own."""
     for name in affected.set_aside | affected.removed:
         own = [copy for copy in copies if is_among(copy, (name,))]
-        if not own or not all(copy.has_no_write for copy in own):
+        if not own:
+            return False
+        if not all(copy.has_no_write or is_of_failed_voter(copy, plan, affected) for copy in own):
             return False
     return True
+
+
+def is_of_failed_voter(copy: DataCopy, plan: Plan, affected: AffectedMembers) -> bool:
+    """Tell whether this is the data of a voter that is down, and the quorum has all its writes.
+
+    A comparison of the voters does not read such data, so it can as well follow the renaming. The
+    data of a learner that was removed because the voters differ does not count: with it, the next
+    plan compares first, instead of filling another learner in vain.
+    """
+    down = [name for name in affected.removed if plan.start.state_of(name) not in WORKING]
+    is_contained = copy.fate is Relation.CONTAINS and not copy.missing_in
+    return is_among(copy, down) and not copy.leader and is_contained
