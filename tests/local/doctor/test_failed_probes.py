@@ -48,6 +48,7 @@ def test_a_failed_probe_is_named_and_hides_no_damage(cluster: Restoring) -> None
     without_log = cluster.run("repair", "--yes", code=3, env=killing(cluster, "tail"))
     said = " ".join((without_log.out + without_log.err).split())
     assert "The log of etcd-1 could not be read" in said and "--rebuild" in said
+    assert "a program was killed" in said and "Killed" not in said
     assert "start etcd-1" not in said, "its data has shown the damage"
 
     without_both = cluster.run("repair", "--yes", code=3, env=killing(cluster, "tail", "readlink"))

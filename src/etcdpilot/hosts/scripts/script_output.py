@@ -5,12 +5,14 @@ from collections.abc import Iterable
 
 END = b"end\0yes\0"
 # For these programs, the exit code 1 or no output is an answer, such as "no such file". So a script
-# that begins with this fails if one is killed, also in a pipeline. 141 is only a closed pipe.
+# that begins with this fails if one is killed, also in a pipeline. 141 is only a closed pipe. What
+# the program prints is kept, but not the shell's own notice of its end, such as "Killed".
 UNLESS_KILLED = r"""
 trap 'echo "a program was killed" >&2; exit 1' USR1
 has_failed() { [ "$1" -le 128 ] || [ "$1" = 141 ] || kill -USR1 $$; return "$1"; }
+without_notice() { { (exec "$@" 2>&6 6>&-); set -- $?; } 6>&2 2>/dev/null; return "$1"; }
 for watched in base64 find grep head readlink sed stat tail; do
-    eval "$watched() { command $watched \"\$@\" || has_failed \$?; }"
+    eval "$watched() { without_notice $watched \"\$@\" || has_failed \$?; }"
 done
 """
 
