@@ -39,6 +39,7 @@ from etcdpilot.planning.commands.rotation import (
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.members import voting
+from etcdpilot.planning.converge.returned import returned_names, returned_refusals, stop_steps
 from etcdpilot.planning.converge.services import newer_bundle
 
 DARK = "certificates are not valid any more"
@@ -67,13 +68,14 @@ def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     standing = (
         *data_refusals(inputs, formed=True, only_starting=inputs.observed.membership.quorum.holds),
         *no_rescue_now(inputs, new_authority=new_authority),
+        *returned_refusals(inputs),
     )
     if standing:
         return plan_of(inputs, refusals=standing)
     if needs_operator_first(inputs) and not new_authority:
         steps: tuple[Step, ...] = (IssueOperatorCertificate(operator_due(inputs)),)
     else:
-        steps = tuple(rescue_steps(inputs, new_authority=new_authority))
+        steps = (*stop_steps(inputs), *rescue_steps(inputs, new_authority=new_authority))
     warnings = (
         *unseen_warnings(inputs),
         *lost_warnings(inputs),
@@ -152,17 +154,20 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
 
 def rescued(inputs: PlanningInput) -> tuple[str, ...]:
     """Also voters that an interrupted change was to remove, if the others have no quorum without
-    them. A member that has yet to join has no service that could start."""
+    them. A member that has yet to join has no service that could start. One that is back with the
+    data from before a restore must not start: it could form the old cluster again."""
     wanted, observed = inputs.wanted, inputs.observed
     joined = observed.membership.names or wanted.names
     leaving = observed.membership.voters - wanted.names
     is_needed = not once_others_run({*lost_data(inputs), *leaving}, observed).holds
-    return tuple(
+    names = (
         name
         for name, host in observed.reachable.items()
         if (name in wanted.names and (name in joined or host.data.has_member))
         or (is_needed and name in leaving and not is_untouched(wanted, host))
     )
+    returned = returned_names(inputs)
+    return tuple(name for name in names if name not in returned)
 
 
 def every_file(inputs: PlanningInput) -> Files:

@@ -38,13 +38,17 @@ def returned_names(inputs: PlanningInput) -> tuple[str, ...]:
     )
 
 
-def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
-    """Yield the steps that stop members with data from before a restore, and rename that data."""
-    names = returned_names(inputs)
-    for name in names:
+def stop_steps(inputs: PlanningInput) -> Iterator[Step]:
+    """Yield the steps that stop and disable the members with data from before a restore."""
+    for name in returned_names(inputs):
         if is_started(inputs.wanted, inputs.observed.reachable[name]):
             yield DisableService(name, because=f"it belongs to the cluster {BEFORE}")
-    for name in names:
+
+
+def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
+    """Yield the steps that stop members with data from before a restore, and rename that data."""
+    yield from stop_steps(inputs)
+    for name in returned_names(inputs):
         yield set_aside(inputs.wanted, name, f"it is {BEFORE}")
 
 

@@ -20,7 +20,7 @@ from etcdpilot.observing.recorded_state import operator, remember
 from etcdpilot.planning.checks.certificates import authority_names
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import IDENTITY, MACHINES
+from etcdpilot.state.records import MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
@@ -146,11 +146,9 @@ async def recover_identity(context: ClusterContext) -> None:
     a restore: they may still have that of the old cluster."""
     if not is_lost(context) or begun(context.state):
         return
-    from etcdpilot.observing.lost_state import identity_of_hosts
+    from etcdpilot.workflows.change.lost_identity import assume_identity_of_hosts
 
-    inputs = await planning_input.look(context)
-    if found := await identity_of_hosts(context.wanted, inputs.observed, context.hosts):
-        context.state.assume(IDENTITY, found)
+    await assume_identity_of_hosts(context)
 
 
 def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:

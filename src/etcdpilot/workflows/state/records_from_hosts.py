@@ -33,6 +33,7 @@ from etcdpilot.state.generations import digests_of_parts
 from etcdpilot.state.restores import note_former
 from etcdpilot.state.users import digest_of, note_login, password_of, password_record
 from etcdpilot.workflows.change import planning_input
+from etcdpilot.workflows.change.lost_identity import assume_identity_of_hosts
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, latest, needed_edits
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of
@@ -80,10 +81,7 @@ async def catch_up(
 
 async def assume_identity(context: ClusterContext) -> None:
     """For a state that has none."""
-    inputs = await planning_input.look(context)
-    if identity := await identity_of_hosts(context.wanted, inputs.observed, context.hosts):
-        context.state.assume(records.IDENTITY, identity)
-    elif context.state.identity() is None:
+    if not await assume_identity_of_hosts(context) and context.state.identity() is None:
         raise SpecError(
             f"Neither this machine nor the hosts have the identity of {context.wanted.name}.",
             why="It was not created yet, or its hosts have different ones.",
