@@ -85,6 +85,7 @@ class Sequence:
     variant: Variant
     actions: tuple[Action, ...]
     hosts_return: bool = True  # at the end; otherwise lost ones are gone for good
+    guards_reach_peers: bool = False  # so old members do not start beside a restored cluster
 
 
 def draw(seed, *, only_pods=False, second=False):
@@ -252,6 +253,8 @@ def simpler(sequence):
                 yield replace(sequence, variant=replace(sequence.variant, **{name: value}))
     if not sequence.hosts_return:
         yield replace(sequence, hosts_return=True)
+    if sequence.guards_reach_peers:
+        yield replace(sequence, guards_reach_peers=False)
     for place, action in enumerate(actions):
         for name in ("killed_at", "then", "meanwhile", "failed_probe", "pick"):
             value = getattr(Action(action.name), name)

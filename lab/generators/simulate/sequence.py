@@ -53,6 +53,7 @@ class Run:
 
 def live(site, sequence):
     site.begin(sequence.variant, 1)
+    site.world.guards_reach_peers = sequence.guards_reach_peers
     user, ending, problem, is_harm = User(site), HEALTHY, "", False
     try:
         if any(each.outdated for each in sequence.actions):

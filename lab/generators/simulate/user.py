@@ -67,7 +67,16 @@ class User:
         if result.code == 0 and self.start_by_hand(result):
             result = self.run(words, 0)
             self.unfinished = [words] if result.code else []
+        self.update_endpoints(result)
         return result
+
+    def update_endpoints(self, result):
+        """Write down the endpoints of an external cluster, if the output asks for that."""
+        asked = re.search(r"access.endpoints of the cluster file:\s+(\S+)", result.text)
+        if asked:
+            self.say(f"sets access.endpoints to {asked[1]}")
+            with self.site.editing() as document:
+                document["access"]["endpoints"] = asked[1].split(",")
 
     def remove_with_etcdctl(self, words, member_id):
         """`ctl` starts a program, which is not simulated."""

@@ -144,6 +144,7 @@ class Service:
 @dataclass(eq=False)
 class Machine:
     address: str
+    node: str = ""  # the address of the machine on which this one runs, if it is a pod
     is_on: bool = True
     is_hidden: bool = False  # the controller cannot reach it, but the other machines can
     refuses_logins: bool = False  # only SSH fails
@@ -206,7 +207,7 @@ class Machine:
         return process
 
     def guard(self, path, marker, member):
-        """Decides like guard.sh when no former peer answers, which is the worst case."""
+        """Decides like guard.sh by the files. `guard.py` has its question to former peers."""
         identity = json.loads(self.read(marker) or "{}").get("wal_identity", "")
         data = self.data.get(path)
         if data is None and identity.startswith("08"):

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from lab.generators.simulate.world import raft
 from lab.generators.simulate.world.database import database_of, sealed
+from lab.generators.simulate.world.guard import ask_former_peers
 from lab.generators.simulate.world.ledger import Ledger
 from lab.generators.simulate.world.machine import PANIC, RESTART_SECONDS, File, Machine, StartFailed
 from lab.generators.simulate.world.promises import Promises
@@ -49,6 +50,7 @@ class World:
         self.promises = Promises()
         self.next_writes = []  # what clients do in place of their next puts
         self.failed_probe = None
+        self.guards_reach_peers = False  # in the worst case, the network comes up after etcd
         self.ledger = Ledger(self)
         self.controller = Controller()
 
@@ -64,7 +66,8 @@ class World:
 
     def fails(self, machine, probe):
         """Tell whether this probe of a machine, or of its member, fails now."""
-        return self.failed_probe is not None and self.failed_probe.strikes(machine.address, probe)
+        address = machine.node or machine.address
+        return self.failed_probe is not None and self.failed_probe.strikes(address, probe)
 
     def number(self):
         self.numbers += 1
@@ -167,6 +170,8 @@ class World:
             return
         try:
             process = machine.new_process(unit, self.number(), self.now)
+            if self.guards_reach_peers:
+                ask_former_peers(process, self.processes, self.now)
             self.open_data(process, machine.data, process.options["data-dir"])
         except StartFailed as failure:
             service.failure, service.next_start = str(failure), self.seconds + RESTART_SECONDS

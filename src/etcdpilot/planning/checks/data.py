@@ -344,23 +344,28 @@ def of_other_clusters(inputs: PlanningInput) -> set[str]:
 def data_move_refusals(inputs: PlanningInput, elsewhere: dict[str, str]) -> Iterator[Refusal]:
     """Refuse to move data that is another cluster's, or whose member still has its original unit.
 
-    Only our unit guards against a start in the old directory.
+    Only our unit guards against a start in the old directory. That directory is not read, so only
+    a member that runs is known to have data there.
     """
     for name, place in elsewhere.items():
+        host = inputs.observed.reachable[name]
+        advice = f"Set paths.data back to {place}, and change it again after this:"
         if name in of_other_clusters(inputs):
             what = f"The data on the host of {name} cannot be moved: it is of another cluster."
             why, command = "It may be from before a restore.", Command("apply")
-        elif inputs.wanted.adopted and isinstance(inputs.observed.reachable[name].marker, Absent):
+        elif inputs.wanted.adopted and isinstance(host.marker, Absent):
             what = f"The data of {name} cannot be moved before etcdpilot has installed its own files there."
             why = f"Its present service would start without data in {place} if the move were interrupted."
             command = Command("restart")
+            if not host.runs:
+                advice = (
+                    f"Set paths.data back to {place} until it runs again. Then see what it needs:"
+                )
+                command = Command("doctor")
         else:
             continue
-        remedy = Remedy(
-            f"Set paths.data back to {place}, and change it again after this:",
-            command,
-            edits=[SpecEdit("hosts.paths.data", place, is_guess=True)],
-        )
+        edits = [SpecEdit("hosts.paths.data", place, is_guess=True)]
+        remedy = Remedy(advice, command, edits=edits)
         yield Refusal(
             what, why, remedy, "I7", members=(name,), facts={"present": {"paths.data": place}}
         )

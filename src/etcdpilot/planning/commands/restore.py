@@ -60,14 +60,20 @@ from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
 
-def restore_plan(before: PlanningInput, restore: Restore) -> Plan:
+def restore_plan(before: PlanningInput, restore: Restore, *, in_repair: bool = False) -> Plan:
     """Return the plan that restores the cluster, with its warnings, or else its refusals.
 
     The state directory contains the old identity, or after an interruption the new one.
     """
     observed = without_reused_hosts(before)
     inputs = RestoreInput(
-        before.wanted, observed, before.recorded, before.now, before.files, restore=restore
+        before.wanted,
+        observed,
+        before.recorded,
+        before.now,
+        before.files,
+        restore=restore,
+        is_part_of_repair=in_repair,
     )
     # Markers with the old and the new identity both belong to this cluster.
     formed = replace(inputs, recorded=replace(inputs.recorded, formed=True))

@@ -21,6 +21,7 @@ class RestoreInput(PlanningInput):
     """Adds the restore that is planned to the planner's usual input."""
 
     restore: Restore
+    is_part_of_repair: bool = False
 
     @property
     def begun(self) -> bool:

@@ -138,6 +138,8 @@ def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
             f"The cluster continues without {listed(restore.lost)}. A lost node must not boot again with its data: "
             "a quorum of them forms the old cluster, and their API servers serve it."
         )
+    elif lost and inputs.is_part_of_repair:  # its next round replaces or removes them, or asks
+        yield f"The cluster continues without {listed(lost)}."
     elif lost:
         yield (
             f"The cluster continues without {listed(lost)}. When you have a new machine:\n      "

@@ -15,7 +15,7 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.open_watches import OpenWatches, how_to_end
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
-from etcdpilot.model.steps.steps import RestartMember, Step
+from etcdpilot.model.steps.steps import InstallBinaries, RestartMember, Step
 from etcdpilot.model.steps.user_steps import DisableAuthentication, takes_access
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.converge.members import hand_over, leader_last
@@ -137,9 +137,16 @@ def without_watch_restarts(steps: Sequence[Step]) -> list[Step]:
     for step in steps:
         if step.reason != ENDS_WATCHES:
             kept.append(step)
-        elif kept and isinstance(kept[-1], MoveLeader):
+            continue
+        while kept and prepares(kept[-1], step):
             kept.pop()
     return kept
+
+
+def prepares(earlier: Step, step: Step) -> bool:
+    """Tell whether a step without a reason of its own serves only this part of a restart."""
+    installs = isinstance(earlier, InstallBinaries) and earlier.hosts == step.hosts
+    return installs or isinstance(earlier, MoveLeader)
 
 
 def watch_warnings(

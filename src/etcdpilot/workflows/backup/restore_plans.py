@@ -309,7 +309,7 @@ async def plan(
     inputs = inputs or await observe_before_restore(context, restore)
     unread = () if has_switched(context.state, restore) else tuple(inputs.observed.unreachable)
     context.clearance = Clearance(DataEffect.ABANDONS, unread=unread)
-    planned = restore_plan(inputs, restore)
+    planned = restore_plan(inputs, restore, in_repair=bool(context.repair_id))
     require_quota(planned, restore.source)
     if any(isinstance(each.step, PrepareData) for each in planned.steps):
         await require_unchanged(restore.source)

@@ -40,6 +40,17 @@ def keep_applied(state: StateFolder, applied: AppliedFile, text: str) -> None:
         keep_file(state, applied, with_sections(text, "{}", NOT_KEPT))
 
 
+def keep_if_applied(wanted: ClusterSpec, state: StateFolder, applied: AppliedFile | None) -> None:
+    """Save a cluster file without pending edits, because another machine may have applied it.
+
+    Commands that only look must not call this.
+    """
+    if wanted.file is None or applied is None or IS_DRY_RUN.get():
+        return
+    if not pending_edits(wanted, applied):
+        keep_applied(state, applied, wanted.file.text)
+
+
 def apply_retention(state: LockedState, path: Path, keys: tuple[str, ...]) -> None:
     """Record these settings of the file's retention as applied, and no other edit.
 
@@ -90,8 +101,6 @@ def as_applied(
     if file is None or applied is None:
         return wanted
     edits = pending_edits(wanted, applied)
-    if not edits and not IS_DRY_RUN.get():  # another machine may have applied it
-        keep_applied(state, applied, file.text)
     pending = [each.key for each in edits if each not in taken]
     if not pending:
         return wanted

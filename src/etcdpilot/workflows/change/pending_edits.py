@@ -17,10 +17,10 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.planning.checks.applied_files import differences, edit_lines, missing_edits
 from etcdpilot.planning.converge.side_effects import configures
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.generations import has_had
 from etcdpilot.state.records import GENERATION, ROLLOUT
-from etcdpilot.workflows.change.applied_file import as_applied, pending_edits
+from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied, pending_edits
 from etcdpilot.workflows.change.generations import authorship
 from etcdpilot.workflows.change.interface import Change, Goal, Origin
 from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, is_reverted, is_tracked, latest
@@ -87,6 +87,8 @@ async def basis_for(
     applied = recorded
     if pending_edits(written, recorded) and is_tracked(written):
         applied = await newest_applied(written, state) or recorded
+    if isinstance(state, LockedState):  # a preview writes nothing
+        keep_if_applied(written, state, applied)
     edits = pending_edits(written, applied)
     try:
         former = as_applied(written, state, applied)

@@ -1,15 +1,17 @@
 """Plans that change the members of a cluster that somebody else runs. A member is called by its
 name, or by its ID as etcdctl shows it."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.members.peer_urls import outdated_peer_urls, real_peer_url
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, unknown_member
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
-from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.judged_advice import judged_advice
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.embedded_etcd import Embedded
@@ -168,7 +170,25 @@ def replaced(context: ClusterContext) -> tuple[ReplacedMember, ...]:
 async def leave(context: ClusterContext, name: str) -> Plan:
     inputs, name = await look(context), require(context, name).name
     plan = planning.leave_plan(inputs, name)
+    plan = replace(plan, warnings=(*plan.warnings, *last_endpoint_warnings(name, inputs)))
     return await with_restart_check(plan, name, inputs, context.installed)
+
+
+def last_endpoint_warnings(name: str, inputs: PlanningInput) -> Iterator[str]:
+    """Name the endpoints that stay, if the user has given only those of the member that leaves.
+
+    The plan says it, because no command can find them once that member is gone.
+    """
+    entry, access = inputs.entries.get(name), inputs.wanted.access
+    if entry is None or access is None or not access.endpoints:
+        return
+    own = {Endpoint.parse(url).address for url in entry.client_urls}
+    others = [url for each in inputs.entries.values() if each != entry for url in each.client_urls]
+    if others and all(Endpoint.parse(each).address in own for each in access.endpoints):
+        yield (
+            f"Your endpoints lead only to {name}. From now on, put these into --endpoints, or into "
+            f"access.endpoints of the cluster file: {','.join(others)}"
+        )
 
 
 async def promote(context: ClusterContext) -> Plan:

@@ -96,6 +96,7 @@ async def advised_step(
     If `repair` would do nothing, the first finding gives the step: `apply` or the refusal of its
     plan if one of them would cure its ailment, and otherwise a task with its remedy.
     """
+    from etcdpilot.applying.ca_signer import require_signers
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
     from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform
@@ -115,6 +116,10 @@ async def advised_step(
     if desired and ailment and ailment.command in (Command("apply"), REPAIR):
         if desired.plan.refusals:
             return task_for(cause, desired.plan.refusals[0].error)
+        try:
+            require_signers(desired.plan, context.wanted, context.state)
+        except SpecError as error:
+            return task_for(cause, error)
         apply = Command("apply").option("--allow-removal", *voters_given_up(desired.plan))
         return in_words_of_cause(replace(Repair.by(cause, apply), is_rollout=True))
     return ManualTask(cause, Remedy(cause.remedy))

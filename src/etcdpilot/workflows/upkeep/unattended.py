@@ -39,7 +39,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
-from etcdpilot.workflows.change.applied_file import as_applied
+from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied
+from etcdpilot.workflows.change.applied_retention import recorded_file
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.context.cluster_context import open_cluster, with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
@@ -87,6 +88,7 @@ class MaintainedCluster:
 
     def without_edits(self) -> MaintainedCluster:
         """Return it as its file was last applied. May raise Refused."""
+        keep_if_applied(self.wanted, self.state, recorded_file(self.wanted, self.state))
         applied = as_applied(self.wanted, self.state)
         if applied is self.wanted:
             return self
