@@ -1,9 +1,12 @@
 """A cluster is not created empty beside its backups, unless it was destroyed on purpose."""
 
 import shutil
+from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import StoreFailed
 from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import followable
@@ -42,3 +45,12 @@ def test_a_destroyed_cluster_is_created_again_without_it_but_not_its_lost_succes
         must(user, "backup save")
         lose_site(user)
         assert "not created empty" in must(user, "apply", 3)
+
+
+def test_a_store_that_cannot_be_read_may_have_backups(begin, monkeypatch):
+    user = begin(members=1)
+    lose_site(user)
+    failure = StoreFailed("the store", "It does not answer.")
+    monkeypatch.setattr(DirectoryStore, "list", AsyncMock(side_effect=failure))
+    assert "may have backups" in must(user, "apply", 3)
+    assert not user.world.processes

@@ -28,7 +28,7 @@ ALLOW_REDUCED_REDUNDANCY = renamed_option(
 
 EMPTY = flag(
     "--empty",
-    help="Create the cluster empty, although its store has backups of a cluster that was not destroyed.",
+    help="Create the cluster empty, although its store may have backups of a cluster that was not destroyed.",
 )
 ALLOW_REVERT = flag(
     "--allow-revert",

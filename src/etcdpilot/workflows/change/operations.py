@@ -98,10 +98,12 @@ async def with_stored_backups(context: ClusterContext, first_start: Plan) -> Pla
         return first_start
     is_chosen = EMPTY in context.waived or context.wanted.is_from_resource
     if not is_chosen and await survey.may_be_lost(context.state):
+        has = "has" if survey.stores else "may have"
+        again = "" if survey.stores else "Run this again when the store can be read."
         refusal = Refusal(
-            f"{context.wanted.name} is not created empty, because it has backups.",
+            f"{context.wanted.name} is not created empty, because it {has} backups.",
             "Its clients would find no keys, and write new ones that no restore can merge.",
-            Remedy(advice, "For an empty cluster:", Command("apply --empty")),
+            Remedy(advice, again, "For an empty cluster:", Command("apply --empty")),
             "TOOL-004",
         )
         return replace(first_start, refusals=(*first_start.refusals, refusal))

@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from etcdpilot.backups.lineage import Lineage
-from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
@@ -13,8 +12,8 @@ from etcdpilot.state.store import RecordDirectory, RecordsInMemory
 ARCHIVE = "destroyed"  # next to the state directories of other clusters
 
 
-async def is_of_destroyed(backup: Manifest, wanted: ClusterSpec, state: StateFolder) -> bool:
-    """Tell whether the cluster that this backup is of was destroyed on purpose."""
+async def destroyed_lineages(wanted: ClusterSpec, state: StateFolder) -> list[Lineage]:
+    """Return the lineages of the clusters with this name that were destroyed on purpose."""
     folders = (state.root.parent / ARCHIVE).glob(f"{wanted.name}-*")
     states = [StateFolder(folder, RecordDirectory(folder)) for folder in folders]
     with suppress(EtcdpilotError):  # what cannot be read proves no purpose
@@ -23,7 +22,7 @@ async def is_of_destroyed(backup: Manifest, wanted: ClusterSpec, state: StateFol
         else:
             retired = list(retired_versions(state)) if state.places.is_shared else []
         states += (StateFolder(state.root, RecordsInMemory(state.root, x)) for x in retired)
-    return any(Lineage.of(each).owns(backup) for each in states)
+    return [Lineage.of(each) for each in states]
 
 
 def retired_versions(state: StateFolder) -> Iterator[Mapping[str, bytes]]:

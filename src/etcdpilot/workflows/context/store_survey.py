@@ -24,7 +24,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
-from etcdpilot.workflows.context.destroyed_clusters import is_of_destroyed
+from etcdpilot.workflows.context.destroyed_clusters import destroyed_lineages
 
 GLANCE_SECONDS = 4.0  # for advice, which does not wait for a busy store
 PATIENT_SECONDS = 20.0
@@ -60,16 +60,22 @@ class StoreSurvey:
         return ("--at", "latest") if is_recorded else ("latest",)
 
     async def may_be_lost(self, state: StateFolder) -> bool:
-        """Tell whether there are backups, and the newest is not of a cluster that was destroyed."""
+        """Tell whether there are backups, and the newest is not of a cluster that was destroyed.
+
+        A store that cannot be read may have such backups, unless a cluster was destroyed here.
+        """
+        if not (self.stores or self.unknown):
+            return False
+        destroyed = await destroyed_lineages(self.wanted, state)
         manifests: list[Manifest] = []
         for store in self.stores:
             with suppress(EtcdpilotError, TimeoutError):
                 async with store_deadline(scaled(PATIENT_SECONDS), waits=True):
                     manifests += (await list_backups(store, self.wanted.name)).manifests
         if not manifests:
-            return bool(self.stores)
+            return bool(self.stores) or not destroyed
         newest = max(manifests, key=lambda each: each.taken_at)
-        return not await is_of_destroyed(newest, self.wanted, state)
+        return not any(each.owns(newest) for each in destroyed)
 
     async def advice(self) -> Remedy:
         """Say what speaks against an empty start. It is empty if nothing does."""
