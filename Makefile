@@ -169,6 +169,7 @@ faults-simulation: $(STAMP)
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 20000
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --operator
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --half-done
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 1000 --lost-hosts
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --copies
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 500 --learner
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 1000 --regret

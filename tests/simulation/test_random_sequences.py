@@ -7,7 +7,7 @@ import pytest
 from lab.generators.simulate import advice, commands
 from lab.generators.simulate.copies import draw_copies
 from lab.generators.simulate.copy_faults import ALL_DRAFTS
-from lab.generators.simulate.drawing import Action, draw, draw_half_done
+from lab.generators.simulate.drawing import Action, draw, draw_half_done, draw_lost_hosts
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink, story
 from lab.generators.simulate.unsettling import unsettled
 from lab.support.extent import in_turn, long_case, only_long
@@ -28,6 +28,16 @@ def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(
         run = live(site, sequence)
         if run.ending == FAILED:
             pytest.fail(story(seed, *shrink(site, sequence, run)), pytrace=False)
+
+
+@pytest.mark.parametrize("seeds", [range(1, 3), long_case(range(3, 30))], ids=str)
+def test_repairs_beside_declared_hosts_neither_ask_again_nor_lose_a_write(site, seeds):
+    beside = 0
+    for seed in seeds:
+        run = live(site, draw_lost_hosts(seed))
+        assert run.ending != FAILED, f"{seed}: {run.problem}\n{run.transcript}"
+        beside += sum(x for (what, _), x in run.counts.items() if what == "beside a declared host")
+    assert beside
 
 
 def test_each_command_is_drawn_after_a_pending_edit_and_with_a_failed_probe():

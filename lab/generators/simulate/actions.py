@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
 from lab.generators.simulate import copy_faults, disasters, in_pods, learners, sharing
+from lab.generators.simulate.declared_hosts import still_declared
 from lab.generators.simulate.drawing import DAYS, FAULTS
 from lab.generators.simulate.endings import lost_hosts
 from lab.generators.simulate.site import AUTH, NAMES
@@ -101,7 +102,8 @@ def arguments_of(user, command, pick):
             is_recorded = option and any(site.home.glob("backups/*.stream"))
             return ("--at latest", "--at 20s")[option == 3] if is_recorded else "latest"
         case "recover quorum" | "recover data":
-            return " ".join(f"--lost {each['name']}" for each in lost_hosts(user))
+            names = {each["name"] for each in lost_hosts(user)} - still_declared(user)
+            return " ".join(f"--lost {each}" for each in sorted(names))
         case "pki rotate-ca":
             if site.variant.tls == "signer" and not sharing.rotation(StateFolder(site.state)):
                 user.say("writes another outside signer into the cluster file")

@@ -44,6 +44,7 @@ def asked():
     parser.add_argument(
         "--copies", action="store_true", help="copies of the data disagree, or edits are unapplied"
     )
+    parser.add_argument("--lost-hosts", action="store_true", help="repairs beside declared hosts")
     parser.add_argument("--learner", action="store_true", help="somebody adds a learner by hand")
     parser.add_argument("--regret", action="store_true", help="a mistake, and the printed way back")
     parser.add_argument(
@@ -123,6 +124,7 @@ def command(options):
     """Returns the exit code."""
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
     draw = partial(drawing.draw_half_done, only_pods=options.pods) if options.half_done else draw
+    draw = partial(drawing.draw_lost_hosts, only_pods=options.pods) if options.lost_hosts else draw
     draw = draw_copies if options.copies else draw
     draw = draw_learner if options.learner else draw
     draw = draw_regret if options.regret else draw

@@ -61,7 +61,8 @@ def names_backup(name, words):
     return name == "restore" and ("--at" in words or (len(words) > 1 and words[1][0] != "-"))
 
 
-def consent_of(world, name, words, backups):
+def consent_of(world, name, words, backups, called_lost=()):
+    """Once hosts were `called_lost`, a recovery may run without `--lost`. That covers no write."""
     if name == "destroy" or names_backup(name, words) or world.promises.is_destroyed:
         return EVERYTHING
     if name in ("member remove", "member replace"):
@@ -72,7 +73,7 @@ def consent_of(world, name, words, backups):
         return 0
     if "--accept-data-loss" in words:
         return EVERYTHING
-    lost = values_of("--lost", words) if name == "repair" else None
+    lost = values_of("--lost", words) if name == "repair" or called_lost else None
     consent = only_on_lost_members(world, backups, lost)
     for chosen in values_of("--member", words):
         if history := history_of(world, chosen, backups):

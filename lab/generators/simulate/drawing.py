@@ -63,6 +63,10 @@ LONG_CHANGES = (
     *("edit option", "edit tls", "edit auth", "edit members", "edit data"),
 )
 DURING_COMMANDS = ("stop", "lose", "reboot", "return")
+BESIDE_LOST_HOSTS = (
+    *("repair", "repair", "restore", "recover quorum"),
+    *("member replace", "apply", "doctor"),
+)
 
 
 @dataclass(frozen=True)
@@ -145,6 +149,24 @@ def draw_half_done(seed, *, only_pods=False):
     fault = Action(chance.choice(("damage", "wipe", "lose", "lose", "fill")), victim)
     repair = Action("repair", then="advice")
     return Sequence(variant, (*occasion(name, variant, chance), change, fault, repair), False)
+
+
+def draw_lost_hosts(seed, *, only_pods=False):
+    """A recovery leaves lost hosts out. More repairs follow, while hosts return or are lost too."""
+    chance = random.Random(f"lost hosts {seed}")
+    variant = draw(seed, only_pods=only_pods).variant
+    if variant.origin == "external" or variant.members == 1:
+        variant = Variant(members=chance.choice((3, 5)), in_pods=only_pods)
+    actions = [
+        *occasion("recover quorum", variant, chance),
+        Action("recover quorum", then="repeat"),
+    ]
+    for _ in range(chance.randint(2, 4)):
+        for _ in range(chance.randint(0, 2)):
+            fault = chance.choice(("return", "return", "lose", "lose", "wipe"))
+            actions.append(Action(fault, chance.randrange(PICKS)))
+        actions.append(draw_command(chance.choice(BESIDE_LOST_HOSTS), chance))
+    return Sequence(variant, tuple(actions), chance.random() < 0.5)
 
 
 def with_maintenance(actions, chance):

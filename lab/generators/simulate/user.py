@@ -7,7 +7,16 @@ from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import PLAIN_COPIES
-from lab.generators.simulate import advice, company, consent, folder, in_pods, sharing, unapplied
+from lab.generators.simulate import (
+    advice,
+    company,
+    consent,
+    declared_hosts,
+    folder,
+    in_pods,
+    sharing,
+    unapplied,
+)
 from lab.generators.simulate.commands import LOOKING, STOPPING
 from lab.generators.simulate.terminal import KILLED, Result
 from lab.generators.simulate.variants import HOSTS
@@ -42,6 +51,8 @@ class User:
         self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
         self.chosen_hosts = {}  # by suggestion: a repeated one gets the same host
         self.meanwhile = []  # what happens after each of the next steps, if anything
+        self.called_lost = set()  # the hosts of all members that `--lost` has ever named
+        self.declared = {}  # by member: those of them that a restore has left out, and are off
         self.regret = None  # its judge, in a sequence of `regrets.py`
         self.images = {}  # of the disks, by machine
         self.intended = unapplied.wishes_of(site)  # as far as a command has begun to apply it
@@ -98,7 +109,10 @@ class User:
         self.announce(name, words)
         if name == "pki import":
             self.site.sign_requests()
-        before = self.snapshot(name) if name in LOOKING else None
+        only_looks = name in LOOKING and not declared_hosts.may_end_record(self, name)
+        before = self.snapshot(name) if only_looks else None
+        declared_hosts.note_named(self, words)
+        declared = declared_hosts.still_declared(self) if self.declared else ()
         self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
         try:
             result = self.run_for_judges(name, words, killed_at)
@@ -109,6 +123,11 @@ class User:
         self.results.append(result)
         self.counts[name, ending] += 1
         self.check(name, result)
+        if declared:
+            self.counts["beside a declared host", name] += 1
+        if member := declared_hosts.asked_again(name, result, declared):
+            raise Failure(f"`{name}` asks again whether the host of {member} is lost")
+        declared_hosts.note_command(self, name, words, result)
         is_comparable = before is not None and result.code != KILLED  # its files were put back
         if is_comparable and (changed := before ^ self.snapshot(name)):
             raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
@@ -124,7 +143,7 @@ class User:
         begun = sharing.begun(StateFolder(self.site.state)) if name == "restore" else None
         if begun and begun.verb == name:  # the user confirms it again
             ledger.consent = consent.EVERYTHING
-        ledger.begin(consent.consent_of(world, name, words, backups), backups)
+        ledger.begin(consent.consent_of(world, name, words, backups, self.called_lost), backups)
         result = self.site.run(words, killed_at, self.between_steps)
         ledger.end(result.text, is_killed=result.code == KILLED)
         for problem in unapplied.harm_of(self, name, before):

@@ -56,12 +56,11 @@ def undo(
     lists: bool,
     only_missing: bool,
     dry_run: bool,
-    lost: tuple[str, ...],
     data_dir: str | None,
     wal_dir: str | None,
     meant: str | None,
     tools_image: str,
-    **_: bool,
+    **_: object,
 ) -> None:
     """Go back to the data from before a restore, a rebuild or the choice of a history.
 
@@ -103,7 +102,7 @@ def undo(
         click.get_current_context().meta[SPARES_KUBERNETES] = True
         words = ["kv", "undo", "", "--backup", copy, "--only-missing"]
     else:
-        words = going_back_to(copy, history, lost, meant, is_agreed=call.yes)
+        words = going_back_to(copy, history, meant, is_agreed=call.yes)
     confirmed = undo_with(name or copy, "--yes")  # while the typed options are still these
     try:
         run_in_place(words, without=DIRECTORIES if only_missing else ())
@@ -135,9 +134,7 @@ def compare_with_others(
     ctx.meta[OPENED_COPY] = asyncio.run(compared_copy(finder, copy, others, folder, naming))
 
 
-def going_back_to(
-    copy: str, history: History, lost: tuple[str, ...], meant: str | None, *, is_agreed: bool
-) -> list[str]:
+def going_back_to(copy: str, history: History, meant: str | None, *, is_agreed: bool) -> list[str]:
     """Return the words of the command that gives the whole cluster the data of this copy.
 
     With --yes, the name of the event is the consent: it says which cluster is meant, too.
@@ -145,8 +142,6 @@ def going_back_to(
     if not history.cluster:
         return ["repair", "--rebuild", "--backup", copy, *(["--accept-data-loss"] * is_agreed)]
     words = ["restore", copy]
-    for member in sorted(set(history.lost) - set(lost)):
-        words += ["--lost", member]
     if is_agreed and not meant:
         words += ["--yes-i-mean", history.cluster]
     return words

@@ -207,7 +207,7 @@ class RestoreRun:
         """Say that the last restore is complete, and how to undo it if that was never shown."""
         document: dict[str, object] = {"cluster": cluster.wanted.name, "changes": False}
         text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
-        if ways_back := restore.take_unshown_ways_back(cluster.state, last):
+        if ways_back := restore.take_unshown_ways_back(cluster.state):
             document["way_back"] = [way_back_document(way_back) for way_back in ways_back]
             tasks = tasks_text(tasks_after_restore(cluster.wanted, last))
             text += f"\n{way_back_text(ways_back)}\n\n{tasks}"

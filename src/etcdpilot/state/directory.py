@@ -90,6 +90,10 @@ class StateFolder:
             content = assumed.content
         return record.value_of(content, self.places)
 
+    def stored[Value](self, record: Record[Value]) -> Value:
+        """Read a record without what is assumed about it."""
+        return record.value_of(self.store.read(record.name), self.places)
+
     def names(self, family: Family) -> list[str]:
         assumed = (name.rpartition("/") for name in self._assumed)
         more = (name for folder, _, name in assumed if folder == family.folder)

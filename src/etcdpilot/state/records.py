@@ -20,6 +20,7 @@ from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
+from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import IssuedClient
@@ -174,6 +175,10 @@ ADDRESSES = Record[Mapping[str, tuple[str, str]]](
 )
 # When `member stop` has stopped them. By ID, so that a replacement or a restore ends that.
 STOPPED = Record[Mapping[str, datetime]]("stopped.json", dict[str, datetime], {}, if_damaged=None)
+# Of which a person has said that they are gone for good: see `workflows/change/lost_hosts.py`.
+LOST_HOSTS = Record[tuple[LostHost, ...]](
+    "lost-hosts.json", tuple[LostHost, ...], (), if_damaged=None
+)
 KEPT_DATA = Record[tuple[KeptData, ...]](
     "kept-data.json", tuple[KeptData, ...], (), if_damaged=None
 )

@@ -29,7 +29,7 @@ from etcdpilot.model.units import briefly
 from etcdpilot.observing.starts.kept_layout import time_in_name
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
-from etcdpilot.state.restores import last_restore, unfinished
+from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import installed_sites
 from etcdpilot.workflows.context.inventory import Inventory
@@ -46,7 +46,6 @@ class History:
     events: Sequence[UndoEvent]
     kept: Inventory
     cluster: str = ""  # its name, if it has a cluster file
-    lost: tuple[str, ...] = ()  # members that the last restore has left out, until replaced
     interrupted: str | None = None  # the source of a change that is not finished
 
 
@@ -66,17 +65,14 @@ def history_of(
 def history_with_file(cluster: SelectedCluster, kept: Inventory) -> History:
     """Read the state directory of a cluster file."""
     state = state_of(cluster.wanted, cluster.state)
-    identity, restore = state.identity(), last_restore(state)
-    present = dict(identity.member_ids) if identity else {}
-    known = {*cluster.wanted.names, *cluster.wanted.former_names}
-    lost = tuple(x for x in (restore.lost if restore else ()) if x in known and x not in present)
+    identity = state.identity()
     records, copies = recorded_in([state]), kept.newest_first()
     events = events_of(*records, copies, identity.cluster_id if identity else "")
     has_rejoins = any(each.kind is EventKind.REJOINED for each in events)
     if has_rejoins and (answered := asyncio.run(present_id(cluster))):
         events = events_of(*records, copies, answered)  # another machine may have restored it
     begun = unfinished(state)
-    return History(events, kept, cluster.wanted.name, lost, begun.source.name if begun else None)
+    return History(events, kept, cluster.wanted.name, begun.source.name if begun else None)
 
 
 async def present_id(cluster: SelectedCluster) -> str:

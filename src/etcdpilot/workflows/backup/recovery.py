@@ -468,7 +468,7 @@ def survivor_collector(
     `earlier` has the logs of a recovery that begins again. `separate` names the members of separate
     clusters, whose data counts whatever its IDs are.
     """
-    lost = still_lost(inputs, options, earlier)
+    lost = restore_plans.with_left_out(still_lost(inputs, options, earlier), context)
     old = OldCluster(earlier.cluster_id if earlier else inputs.recorded.cluster_id)
     if separate:
         old = OldCluster()

@@ -343,7 +343,7 @@ def completed_restore(root: Path) -> Restore | None:
     return last if last is not None and last.done and not in_preparation(state) else None
 
 
-def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:
+def take_unshown_ways_back(root: Path) -> list[WayBack]:
     """Return the ways back to the data given up by a restore that was killed before its summary.
 
     This clears their record, so that they are shown once, unless the run is dry or the state
@@ -353,4 +353,4 @@ def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:
     if copies and not IS_DRY_RUN.get():
         with suppress(Busy), locked(StateFolder(root), "restore", SystemClock().now()) as state:
             close_given_up(state)
-    return [by_restore(copy, last.lost) for copy in copies]
+    return [by_restore(copy) for copy in copies]

@@ -36,6 +36,7 @@ from etcdpilot.workflows.backup.restore_quota import require_quota
 from etcdpilot.workflows.backup.restored_auth import auth_after_restore
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Agreement, Change, Goal, Planner
+from etcdpilot.workflows.change.lost_hosts import left_out
 from etcdpilot.workflows.change.restore_edits import RestoreEdits
 from etcdpilot.workflows.change.room import with_room_to_restore
 from etcdpilot.workflows.context import cluster_context
@@ -166,6 +167,7 @@ def settle(
     lost = options.lost
     if not lost and interrupted is not None and interrupted.is_of(source.sha256):
         lost = interrupted.lost
+    lost = with_left_out(lost, context)
     require_known(context.wanted, lost)
     members = staying_members(context.wanted, lost)
     for earlier in (interrupted, in_preparation(context.state)):
@@ -174,6 +176,11 @@ def settle(
         if identity_of(members, earlier.token) == (earlier.cluster_id, earlier.member_ids):
             return with_present_file(earlier, source)
     return new_restore(context, source, options.verb, lost)
+
+
+def with_left_out(lost: tuple[str, ...], context: ClusterContext) -> tuple[str, ...]:
+    """Add to these members those whose hosts an earlier command has recorded as gone for good."""
+    return tuple(dict.fromkeys((*lost, *left_out(context))))
 
 
 def nothing_to_continue(state: StateFolder) -> SpecError:
@@ -210,7 +217,7 @@ def can_continue(
         or has_switched(state, interrupted)
         or is_far_above(interrupted, source.seen)
     )
-    return revision_fits and interrupted.lost == lost
+    return revision_fits and set(interrupted.lost) == set(lost)
 
 
 def with_present_file(interrupted: Restore, source: RestoreSource) -> Restore:

@@ -25,6 +25,7 @@ from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal, NeedsEdit
+from etcdpilot.workflows.change.lost_hosts import still_lost
 from etcdpilot.workflows.change.other_identity import outdated_before_errors, require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
 from etcdpilot.workflows.change.plan_loop import (
@@ -104,9 +105,9 @@ async def open_and_lock(
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
     context = await exit_stack.enter_async_context(cluster)
     await exit_stack.enter_async_context(outdated_before_errors(context))
-    await context.hosts.watch_lost(change.lost)
+    lost = change.lost.union(await still_lost(context, change.lost))
     async with outdated_first(file.wanted_before, file.users_file, state, change.waived, context):
-        lock = hosts_locked(context, state, without=change.lost)
+        lock = hosts_locked(context, state, without=lost)
         return await exit_stack.enter_async_context(lock)
 
 
@@ -182,7 +183,7 @@ async def first_plan(path: Path, root: Path, change: Change, dialog: Dialog | No
     file = await read_and_edit(path, state, change)
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
     async with cluster as context, outdated_before_errors(context):
-        await context.hosts.watch_lost(change.lost)
+        await still_lost(context, change.lost)
         context.waived = change.waived
         planning = plan_if_allowed(context, file.limiting(change))
         plan = await if_current(context, planning, file.users_file)

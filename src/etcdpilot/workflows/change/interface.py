@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.lost_hosts import LostHost
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +99,8 @@ class Change:
     expected: Plan | None = None  # a saved plan: exactly this is carried out, or nothing
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
     lost: frozenset[str] = frozenset()  # members whose machines are gone for good
+    # what the user has said to a repair; a restore records its `lost` by itself
+    lost_hosts: tuple[LostHost, ...] = ()
     # called after the user has agreed, before the first step
     record: Callable[[LockedContext], None] = record_nothing
     goal: Goal = Goal.MATCH_FILE

@@ -16,11 +16,11 @@ from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.state.installed import manager_of
-from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
+from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.planning.checks.guard_files import without_guard_files
 from etcdpilot.planning.commands.external import without_hosts
 from etcdpilot.state.runs import RunRecord
-from etcdpilot.workflows.change import open_operations, operations
+from etcdpilot.workflows.change import lost_hosts, open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.lost_members import require_lost
@@ -70,6 +70,8 @@ async def follow_plans(
         if first is None:
             first = plan
             await after_agreement(plan)
+        steps = (planned.step for planned in plan.steps)
+        lost_hosts.assume_back(context, hosts_with_trait(steps, Trait.STARTS))
         context.state.keep_assumed()
         if not plan.steps:
             break
@@ -141,8 +143,10 @@ async def plan_if_allowed(
     """
     await open_operations.require_allowed(context, change.command)
     cautions: tuple[str, ...] = ()
+    lost_hosts.assume_lost(context, change.lost_hosts)
     if change.command in RESTORES:
-        cautions = await require_lost(context, change.lost)
+        cautions = await require_lost(context, change.lost.union(lost_hosts.left_out(context)))
+        lost_hosts.assume_lost(context, lost_hosts.hosts_of_members(context, change.lost))
 
     context.clearance = None
     if context.former_start is FormerStart.PLANNED:

@@ -19,6 +19,7 @@ from etcdpilot.state.passphrases import has_ca_passphrase
 from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, Identity
 from etcdpilot.state.schedules import members_were_asked
 from etcdpilot.state.users import unusable_passwords
+from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
@@ -65,7 +66,9 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
             context.wanted, to_read, context.hosts, context.connection, recorded
         )
     observed = await with_doubtful_data(context, observed)
-    return PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
+    inputs = PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
+    notice_returns(context, inputs)
+    return inputs
 
 
 async def with_doubtful_data(context: ClusterContext, observed: Observation) -> Observation:

@@ -27,6 +27,7 @@ from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, 
 from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Origin
+from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts
 from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
@@ -198,6 +199,7 @@ def record_completion(context: LockedContext) -> None:
     if context.state.read(ROLLOUT) is not None:
         context.state.write(ROLLOUT, None)
     note_machines(context.wanted, context.state, context.hosts.not_reached)
+    forget_replaced_hosts(context)
 
 
 def forget_removed(context: ClusterContext) -> None:

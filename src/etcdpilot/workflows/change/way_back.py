@@ -17,8 +17,9 @@ from etcdpilot.model.reports.way_back import by_repair, by_restore, sides_to_go_
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.records import GIVEN_UP
-from etcdpilot.state.restores import begun, last_restore
+from etcdpilot.state.restores import begun
 from etcdpilot.workflows.change.interface import Change, Dialog, Origin
+from etcdpilot.workflows.change.lost_hosts import left_out
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import LockedContext
@@ -69,7 +70,7 @@ async def find_unrecorded_places(context: LockedContext) -> None:
     given_up = context.state.read(GIVEN_UP)
     if all(copy.name for copy in given_up):
         return
-    kept = await kept_copies(context, reads_volumes=False, silent=still_lost(context))
+    kept = await kept_copies(context, reads_volumes=False, silent=left_out(context))
     context.state.write(GIVEN_UP, tuple(with_found_places(given_up, kept.newest_first())))
 
 
@@ -80,16 +81,6 @@ def show_way_back(context: LockedContext, dialog: Dialog) -> None:
     """
     copies = sides_to_go_back_to(context.state.read(GIVEN_UP))
     if copies and context.wanted.has_hosts:
-        dialog.show_way_back([by_restore(each, still_lost(context)) for each in copies])
+        dialog.show_way_back([by_restore(each) for each in copies])
     elif copies:
         dialog.show_way_back([by_repair(each) for each in copies])
-
-
-def still_lost(context: LockedContext) -> list[str]:
-    """Name the members that the last restore has left out, and that have not been replaced."""
-    restore = last_restore(context.state)
-    present = dict(context.identity.member_ids)
-    if not restore:
-        return []
-    known = {*context.wanted.names, *context.wanted.former_names}
-    return [name for name in restore.lost if name in known and name not in present]

@@ -58,6 +58,7 @@ from etcdpilot.state.runs import stopped_by_down
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import again_after_restart, with_managed_starts
 from etcdpilot.workflows.change.known_backups import known_backups
+from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.change.member_copies import MemberReader, is_in_doubt, with_copies
 from etcdpilot.workflows.change.other_identity import outdated_identity
 from etcdpilot.workflows.change.outdated_copies import find_outdatedness
@@ -217,6 +218,7 @@ async def diagnose_cluster(
         raise refusal_by(importing, context.wanted.name).error
     recent = recent_evidence(earlier)
     evidence, inputs = await observe_cluster(context, recent, effort or effort_after(earlier))
+    notice_returns(context, inputs)
     evidence = await with_names_and_elections(evidence, recent, context.connection, context)
     examining = with_managed_starts(evidence, context, earlier)
     evidence, past = await asyncio.gather(

@@ -27,6 +27,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
+from etcdpilot.workflows.change.lost_hosts import recorded_lost
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
 from etcdpilot.workflows.change.purposes import machine_of, new_member, with_new_consumers
 from etcdpilot.workflows.change.status import status_of_cluster
@@ -271,9 +272,16 @@ def give_up_waiting(status: Status, name: str, file: CurrentFile) -> None:
 async def require_host(name: str, context: ClusterContext) -> None:
     """HostFailed if the new member could not start: the old one would be removed, and none would
     take its place."""
+    await context.hosts.watch_lost(recorded_lost(context))
     try:
         await context.hosts.reach(name)
     except HostFailed as error:
+        if name in recorded_lost(context):
+            raise HostFailed(
+                name,
+                f"The host of {name} was declared lost, so no new member can start there.",
+                remedy=Remedy("Name another one:", Command("member replace {} HOST", name)),
+            ) from None
         raise HostFailed(
             name,
             f"The host of {name} cannot be reached, so no new member can start there.",

@@ -38,8 +38,11 @@ async def with_next_step(
     """Add to a bad diagnosis what `repair` would do next, and word its findings for that step.
 
     Any other diagnosis is returned unchanged. While our own change has members stopped, the next
-    step is to wait.
+    step is to wait. If a host that was declared lost has answered, its record ends.
     """
+    from etcdpilot.workflows.change.lost_hosts import record_returns
+
+    record_returns(context, "doctor")
     if not diagnosis.is_bad:
         return diagnosis  # without the imports of all planners
     if waiting := during_change(diagnosis):

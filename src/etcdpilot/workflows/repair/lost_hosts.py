@@ -1,20 +1,50 @@
-"""Keeps `repair` from giving up members that the hosts which answer can reach."""
+"""Tells `repair` which hosts are known to be lost, and keeps it from giving up any that answer."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
+from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
+from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.observing.probes.from_hosts import look_from
-from etcdpilot.workflows.change.lost_members import ways_forward
+from etcdpilot.planning.repair.symptoms import ClusterSymptoms
+from etcdpilot.workflows.change.lost_hosts import (
+    assume_back,
+    left_out,
+    recorded_lost,
+)
+from etcdpilot.workflows.change.lost_members import probe_lost_members, ways_forward
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 ALL_HOSTS = Remedy("Name the hosts of all members:", REPAIR_ON_HOSTS)
+
+
+async def recorded_as_gone(
+    context: ClusterContext, symptoms: ClusterSymptoms, given: Collection[str]
+) -> dict[str, LostHost]:
+    """Return the records of the silent members about which `repair` need not ask again.
+
+    That of a voter counts only beside the quorum of a single history, which has all its writes.
+    One that another host reaches is not lost. For those `given` with --lost, the question stays,
+    because that option also allows what follows from it.
+    """
+    records, former_voters = recorded_lost(context), left_out(context)
+    are_writes_safe = symptoms.has_quorum and not symptoms.histories
+    names = []
+    for member in symptoms.members:
+        has_left = member.name in former_voters and member.seat is not Seat.VOTER
+        if member.name in records and member.is_unreachable and (has_left or are_writes_safe):
+            names.append(member.name)
+    names = [name for name in names if name not in given]
+    alive = (await probe_lost_members(context, names)).alive
+    assume_back(context, alive)
+    return {name: records[name] for name in names if name not in alive}
 
 
 def unless_alive(question: Question, probes: LostMemberProbes, remedy: Remedy) -> Question:

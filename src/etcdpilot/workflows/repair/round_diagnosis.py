@@ -11,6 +11,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
+from etcdpilot.workflows.change.lost_hosts import left_out, record_returns, recorded_lost
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -66,7 +67,7 @@ async def open_and_find_step(
     report = run.report
     async with cluster.open() as context:
         run.user.log_in(context.connection)
-        await context.hosts.watch_lost(run.lost)
+        await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
         diagnosis = await diagnose_cluster(
             context, effort=effort, reads_volumes=bool(effort), is_for_repair=True
         )
@@ -74,7 +75,10 @@ async def open_and_find_step(
         async with own_platform(cluster, context, diagnosis, run, effort) as platform:
             report.edits = (*platform.goal.left, *platform.goal.inseparable)
             report.unfinished = list(platform.own_moves.unfinished())
-            report.way_to = partial(by_restore, lost=platform.picture.names(is_gone))
+            unrecorded = set(platform.picture.names(is_gone)).difference(left_out(context))
+            report.way_to = partial(by_restore, lost=sorted(unrecorded))
+            if not run.dry_run:
+                record_returns(platform.context, "repair")
             step = await own_next_step(platform, run)
             if step is None:  # a change was killed in its last step
                 report.given_up += [copy for copy in context.state.read(GIVEN_UP) if copy.name]

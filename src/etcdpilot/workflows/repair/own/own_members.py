@@ -26,6 +26,7 @@ from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
 from etcdpilot.model.steps.steps import EnableServices, StartMembers
 from etcdpilot.planning.commands.recover_quorum import quorum_refusals
@@ -37,6 +38,7 @@ from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.change.edited_file import read_and_edit
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Change, CurrentFile
+from etcdpilot.workflows.change.lost_hosts import hosts_of_members, left_out
 from etcdpilot.workflows.change.open_operations import require_allowed
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
@@ -147,7 +149,7 @@ class OwnMembers:
         absent = picture.names(
             lambda member: member.host is not HostState.UP and member.seat is Seat.OUT
         )
-        if absent and not command.placeholders:
+        if set(absent).difference(left_out(self.context)) and not command.placeholders:
             return False  # they would count for its lock
         if not is_narrow(repair):
             return True
@@ -190,11 +192,11 @@ class OwnMembers:
 
     async def plan_without_data(self, command: Command) -> Plan:
         """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
-        from etcdpilot.workflows.backup.restore_plans import staying_members
+        from etcdpilot.workflows.backup.restore_plans import staying_members, with_left_out
 
         await require_allowed(self.context, command.verb)
         inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
-        lost = command.values_of("--lost")
+        lost = with_left_out(command.values_of("--lost"), self.context)
         if command.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
             for refusal in quorum_refusals(inputs, command.verb, lost):
                 raise refusal.error
@@ -275,6 +277,7 @@ class OwnMembers:
             files.enter_context(store_patience(waits=command.verb in RESTORES))
             change = await self.change_for(repair, run, files)
             change = run.as_repair(self.limited(change, repair), repair)
+            change = replace(change, lost_hosts=self.declared_lost(repair, run))
             if run.dry_run:
                 return dialog.show_plan(await preview(cluster.file, cluster.state, change))
             await execute(cluster.file, cluster.state, change, dialog)
@@ -283,6 +286,12 @@ class OwnMembers:
         if command.verb in RESTORES:
             self.report_restore(run)
         return None
+
+    def declared_lost(self, repair: Repair, run: RepairRun) -> tuple[LostHost, ...]:
+        """Return the silent hosts that the user has called lost, by an option or in an answer."""
+        in_answer = (str(option[1]) for option in repair.options if option[0] == "--lost")
+        silent = self.picture.names(lambda member: member.host is not HostState.UP)
+        return hosts_of_members(self.context, {*run.lost, *in_answer}.intersection(silent))
 
     def report_restore(self, run: RepairRun) -> None:
         """Show the finished restore, and note what is left: its v2 keys, and a new backup."""

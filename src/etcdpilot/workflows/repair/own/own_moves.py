@@ -1,7 +1,7 @@
 """Says how each move is made for the members of a cluster file, and what it must ask."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl
@@ -40,11 +40,13 @@ from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
 from etcdpilot.model.rewording import unless_circular
+from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
+from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data, only_writer
@@ -84,6 +86,8 @@ class OwnMoves:
     operations: Sequence[OpenOperation]
     new_hosts: Sequence[str]
     hosts_in_file: Mapping[str, str]
+    # By member: the hosts that an earlier command has recorded as lost.
+    gone: Mapping[str, LostHost] = field(default_factory=dict)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
@@ -216,7 +220,19 @@ class OwnMoves:
             reached = [each for each in others if picture.member(each).host is HostState.UP]
             can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
             can_leave &= not self.new_hosts  # each lost member is to get one
-            yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
+            remove = replace(remove, options=(("--lost", name),))
+            answers = (move, remove) if can_leave else (move,)
+            yield Question(cause, Topic.LOST_HOST, self.question_for_new_host(name), answers)
+
+    def question_for_new_host(self, name: str) -> str:
+        """Word the question for a new host. It is empty as a part of that whether one is lost."""
+        if name not in self.gone:
+            return ""
+        record = self.gone[name]
+        return (
+            f"The host of {name} ({record.host}) was declared lost at {time_text(record.since)}. "
+            "Which one takes its place?"
+        )
 
     def renewals(self, cause: Finding, *, is_after_start: bool = False) -> Iterator[NextStep]:
         """Yield the repairs that give members valid certificates, the gentlest first.
@@ -269,6 +285,7 @@ class OwnMoves:
         lost = tuple(
             name for name in lost if name in dict(self.inputs.observed.hosts)
         )  # else added by hand
+        lost = self.still_to_declare(lost, picture)
         put_back = {
             each: self.rebuild_from_put_back(cause, each, lost)
             for each in members_with_former_data(self.inputs)
@@ -289,6 +306,10 @@ class OwnMoves:
             if option == ACCEPT_LOSS and not picture.is_rebuilding:
                 answers = [*put_back.values(), *answers]
             yield Question(cause, Topic.DATA_LOSS, text, tuple(answers))
+
+    def still_to_declare(self, lost: tuple[str, ...], picture: Picture) -> tuple[str, ...]:
+        """Return those of the lost members that a restore does not leave out by their record."""
+        return tuple(x for x in lost if x not in self.gone or picture.member(x).seat is Seat.VOTER)
 
     def rebuild_commands(self, picture: Picture) -> dict[Option, Command]:
         """Return the commands that could rebuild the cluster, by the option that allows each.

@@ -33,6 +33,7 @@ from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.edited_file import replace_text
+from etcdpilot.workflows.change.lost_hosts import recorded_lost
 from etcdpilot.workflows.change.lost_members import probe_lost_members
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.outdated_copies import REVERT
@@ -42,7 +43,7 @@ from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
-from etcdpilot.workflows.repair.lost_hosts import probed
+from etcdpilot.workflows.repair.lost_hosts import probed, recorded_as_gone
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.own.backups import recovery_on_old_host, with_best_backup
 from etcdpilot.workflows.repair.own.goal import RepairGoal, displaced_members, goal_of
@@ -87,7 +88,7 @@ async def own_platform(
             context.waived |= {REVERT}  # the first diagnosis has checked the user's file
             if run is not None:
                 run.user.log_in(context.connection)
-                await context.hosts.watch_lost(run.lost)
+                await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
             diagnosis = await diagnose_cluster(
                 context, effort=effort, reads_volumes=bool(effort), is_for_repair=run is not None
             )
@@ -99,10 +100,12 @@ async def own_platform(
         if restore and restore.started:
             operations += (OpenOperation.of_restore(restore),)  # interrupted in its last checks
         symptoms = own_symptoms(diagnosis, inputs, operations, run.attempts if run else Attempts())
-        picture = classify(replace(symptoms, named=run.named if run else ()))
+        gone = await recorded_as_gone(context, symptoms, run.lost if run else ())
+        lost = (*symptoms.lost, *gone)
+        picture = classify(replace(symptoms, named=run.named if run else (), lost=lost))
         new_hosts = run.new_hosts if run else []
         hosts_in_file = {member.name: member.host for member in cluster.wanted.members}
-        moves = OwnMoves(diagnosis, inputs, operations, new_hosts, hosts_in_file)
+        moves = OwnMoves(diagnosis, inputs, operations, new_hosts, hosts_in_file, gone)
         machine = inputs.wanted.abilities.machine
         yield OwnMembers(goal, context, diagnosis, inputs, picture, moves, machine)
 
