@@ -20,10 +20,6 @@ SEQUENCES = {
     "an adopted cluster is destroyed after its data has moved": Sequence(
         Variant(origin="adopted", auth=True), (Action("edit data"), Action("destroy"))
     ),
-    "backups on the members are scheduled while a cluster with auth is down": Sequence(
-        Variant(auth=True),
-        (Action("disaster"), Action("backup collect", 37), Action("draft members")),
-    ),
     "a repair removes the lost one of two members after its rebuild": Sequence(
         Variant(members=1),
         (Action("member add"), Action("lose"), A_YEAR_LATER, Action("draft option")),
@@ -61,6 +57,13 @@ def test_apply_is_not_the_next_step_while_it_lacks_the_signer_for_a_new_member(s
     run = live(site, Sequence(Variant(tls="signer"), actions))
     assert run.ending == HEALTHY, f"{run.transcript}\n{run.problem}"
     assert "Next step: No signing key or command is available" in run.transcript
+
+
+def test_members_without_a_login_get_no_backup_timer_while_the_cluster_is_down(begin):
+    user = begin(auth=True, tls="off")
+    must(user, "down")
+    refused = user.type("backup schedule daily --on-members")
+    assert refused.error["code"] == "REF-032" and not refused.events("done"), refused.text
 
 
 @pytest.mark.parametrize("killed_at", [0, "remove etcd-0"])

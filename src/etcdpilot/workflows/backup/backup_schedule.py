@@ -115,11 +115,14 @@ def end_schedule(*, here: bool, on_members: bool) -> Edit:
 
 
 async def has_access_control(context: ClusterContext) -> bool:
-    """Whether etcd knows its clients by name; no where it does not answer, or is older than 3.5."""
+    """Tell whether etcd knows its clients by name.
+
+    The cluster file decides where etcd does not answer, or is older than 3.5.
+    """
     try:
         return (await context.connection.client().auth.status()).enabled
     except ClusterFailed:
-        return False
+        return context.wanted.auth is not None and context.wanted.auth.enabled
 
 
 async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterator[Saved | NotKept]:
