@@ -166,7 +166,7 @@ class Stores:
             root = f"{self.roots[store]}/"
             for directory, folders, names in os.walk(root):
                 folders[:] = [each for each in folders if not each.startswith(".")]
-                for name in names:
+                for name in (each for each in names if each != ".gitignore"):
                     path = os.path.join(directory, name)
                     with open(path, "rb", buffering=0) as file:
                         yield (store, path.removeprefix(root)), file.read()

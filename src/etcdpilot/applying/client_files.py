@@ -10,6 +10,7 @@ from pathlib import Path
 
 from etcdpilot.files.atomic_writes import Owner, acl_of, staged, write_private
 from etcdpilot.files.permissions import Weakness, find_weakness, make_directory, opened_directory
+from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -44,6 +45,8 @@ def write_files(
         renames = {}
         for file in files:
             path = directory / file.name
+            if not file.mode & stat.S_IROTH:
+                keep_out_of_git(path, place)
             kept, mode, acl = permissions_for(path, file.mode, recorded)
             draft = staged(path, file.data, mode, owner or kept, place, acl)
             renames[path] = drafts.enter_context(draft)

@@ -34,6 +34,7 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.files.permissions import is_trusted, make_directory
+from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.files.sudo import caller_in, give_to
 from etcdpilot.libs.durable_files import rename_durably, sync
 
@@ -155,7 +156,10 @@ class DirectoryStore(SnapshotStore):
 
     def _make_directory(self, path: Path) -> None:
         owner = caller_in(self.root)
-        missing = [each for each in (path, *path.parents) if owner and not each.exists()]
+        missing = [each for each in (path, *path.parents) if not each.exists()]
+        if missing and path != self.root:
+            make_directory(self.root)
+            keep_out_of_git(self.root / path.relative_to(self.root).parts[0])
         make_directory(path)
         if owner and missing:
             give_to(owner, missing[-1])

@@ -21,6 +21,7 @@ from etcdpilot.backups.state_labels import with_origin
 from etcdpilot.backups.v2_keys import V2Exporter, no_v2_export
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
@@ -143,6 +144,8 @@ async def save_to_file(
         export = await v2(manifest)
         manifest, v2_file = drafts.finished(replace(manifest, v2=export.copy), export.content)
         try:
+            for path in (file, v2_place) if v2_file else (file,):
+                keep_out_of_git(path)
             await asyncio.to_thread(give_name, drafts.stored.path, file.absolute())
         except OSError as error:
             raise not_written(file, error) from None

@@ -13,15 +13,9 @@ from etcdpilot.libs.durable_files import sync
 
 IGNORE = ".gitignore"
 # A command that is killed leaves its temporary file.
-HEAD = (b"# Secrets that etcdpilot has written, and their temporary files", b"/.*.new")
+HEAD = (b"# Secrets that etcdpilot has written, and their temporary files", b"/.*.new", b"/.*.part")
 # The directory of a cluster file often becomes a repository only after the first commands.
 SIGNS_OF_PROJECT = (".git", ".etcdpilot")
-
-
-def write_secret(path: Path, secret: bytes) -> None:
-    """Write a private file that Git ignores. It replaces an existing file."""
-    keep_out_of_git(path)
-    write_private(path, secret)
 
 
 def create_secret(path: Path, secret: bytes) -> None:
@@ -49,13 +43,13 @@ def keep_out_of_git(path: Path, directory: int | None = None) -> None:
     Nothing is written far from any project, as in /etc/prometheus. `directory` is a descriptor of
     the file's directory, as for `write_private`.
     """
-    if not is_in_project(path.parent):
+    if not is_in_project(path.parent) or is_in_state_directory(path.parent):
         return
     file = path.with_name(IGNORE)
     content, status = read_ignore_file(file, directory)
     lines = content.splitlines()
     pattern = pattern_of(path.name)
-    if pattern in lines or lines == [b"*"]:
+    if pattern in lines:
         return
     if content and not content.endswith(b"\n"):
         content += b"\n"
@@ -82,6 +76,16 @@ def is_in_project(folder: Path) -> bool:
     return any(os.path.lexists(each / sign) for each in above for sign in SIGNS_OF_PROJECT)
 
 
+def is_in_state_directory(folder: Path) -> bool:
+    """Recognise one by its lock, and by the line with which it ignores all its files."""
+    folder = folder.resolve()
+    for each in (folder, *folder.parents):
+        with suppress(OSError):
+            if (each / "lock").exists() and read_ignore_file(each / IGNORE, None)[0] == b"*\n":
+                return True
+    return False
+
+
 def read_ignore_file(file: Path, directory: int | None) -> tuple[bytes, os.stat_result | None]:
     """Read it, if there is one. Raises OSError for a link, which Git does not follow either."""
     name = file if directory is None else Path(file.name)
@@ -93,7 +97,8 @@ def read_ignore_file(file: Path, directory: int | None) -> tuple[bytes, os.stat_
         why = "it is a link" if error.errno == errno.ELOOP else error.strerror
         raise OSError(error.errno, f"It cannot be listed in {file}: {why}", str(file)) from None
     with os.fdopen(handle, "rb") as opened:
-        return opened.read(), os.fstat(handle)
+        status = os.fstat(handle)
+        return (opened.read() if stat.S_ISREG(status.st_mode) else b""), status
 
 
 def pattern_of(name: str) -> bytes:

@@ -105,7 +105,8 @@ def site(running: Site, tmp_path: Path) -> Site:
 
 
 def files_in(place: Path) -> list[Path]:
-    return [path for path in place.rglob("*") if path.is_file() and path.parent.suffix != ".store"]
+    files = (path for path in place.rglob("*") if path.is_file() and path.name != ".gitignore")
+    return [path for path in files if path.parent.suffix != ".store"]
 
 
 def test_every_command_reads_an_encrypted_backup(site: Site) -> None:

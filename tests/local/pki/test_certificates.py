@@ -296,7 +296,8 @@ def test_a_client_gets_its_files_and_only_files_of_our_own_are_written_over(clus
         "--out",
         str(out),
     )
-    assert sorted(path.name for path in out.iterdir()) == ["billing.crt", "billing.key", "ca.crt"]
+    names = sorted(path.name for path in out.iterdir())
+    assert names == [".gitignore", "billing.crt", "billing.key", "ca.crt"]
     assert stat.S_IMODE((out / "billing.key").stat().st_mode) == 0o600
     facts = read_certificate((out / "billing.crt").read_bytes())
     assert facts.subject == (("O", "shop"), ("CN", "billing-writer")) and facts.extended_usages == (

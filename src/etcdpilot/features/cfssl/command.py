@@ -215,9 +215,12 @@ def hand_out(made: Output, bare: str) -> None:
 
 def write_files(files: Any) -> None:
     from etcdpilot.files.atomic_writes import write_private
+    from etcdpilot.files.secret_files import keep_out_of_git
 
     for file in files:
         try:
+            if file.mode == 0o600:
+                keep_out_of_git(Path(file.name))
             write_private(Path(file.name), file.content, file.mode)
         except OSError as error:
             raise CommandFailed(f"{file.name} cannot be written.", why=str(error)) from None

@@ -15,6 +15,7 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, head_of, require_sqlite, unpacked
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.files.file_locks import try_lock
+from etcdpilot.files.secret_files import keep_out_of_git
 from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
@@ -78,6 +79,7 @@ def salvage_to_file(order: SalvageOrder) -> SalvagedFile:
         order.path.stat()
         places = find_places(order.path, order.wal_dir)
         require_new(order.out, keys, order=order, places=places)
+        keep_out_of_git(order.out)
         with not_in_use(places), KeyList(keys) as listed, metering("the data") as meter:
             result = salvage(
                 places,
