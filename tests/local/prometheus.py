@@ -52,6 +52,14 @@ class Prometheus:
         ]
         return found
 
+    def targets(self, job: str) -> set[tuple[str, str, str]]:
+        """Each target of a job: its member, its URL, and whether it is up."""
+        return {
+            (each["labels"]["member"], each["scrapeUrl"], each["health"])
+            for each in self.ask("targets")["activeTargets"]
+            if each["labels"]["job"] == job
+        }
+
     def firing(self) -> set[tuple[str, str]]:
         """Each firing alert: its name, and the member that it is about."""
         return {
@@ -89,6 +97,8 @@ def monitored(folder: Folder, *options: str, faster: int = 1) -> Iterator[Promet
     rules = folder.run("monitor", "rules", *options).out
     for job in scrape["scrape_configs"]:
         job["scrape_interval"] = shorten(job["scrape_interval"], faster)
+        for discovery in job.get("http_sd_configs", ()):
+            discovery["refresh_interval"] = shorten(discovery["refresh_interval"], faster)
     (folder.path / "rules.yml").write_text(hurried_rules(rules, faster))
     (folder.path / "prometheus.yml").write_text(
         yaml.safe_dump({"rule_files": ["rules.yml"]} | scrape)
@@ -106,7 +116,8 @@ def monitored(folder: Folder, *options: str, faster: int = 1) -> Iterator[Promet
         ]
         stack.enter_context(ended_after(command, folder, "prometheus.log"))
         prometheus = Prometheus(own)
-        targets = sum(len(job["static_configs"]) for job in scrape["scrape_configs"])
+        listed = yaml.safe_load(scrape_of(folder, "--no-export", *options))["scrape_configs"]
+        targets = len(listed[0]["static_configs"]) + 1
         prometheus.wait_until(lambda: len(prometheus.query("up == 1")) == targets, 60)
         yield prometheus
 

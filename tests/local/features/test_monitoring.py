@@ -23,6 +23,7 @@ from lab.support.local.raw_etcd import RawCluster, found_binaries, usual_binarie
 from tests.local.prometheus import has_data, monitored, needs_prometheus, scrape_of
 
 pytestmark = [pytest.mark.local, needs_prometheus]
+PLANNED_MEMBER = "  - {name: etcd-7, client-port: 1079, peer-port: 1080}\n"
 
 
 @only_long
@@ -38,6 +39,31 @@ def test_prometheus_shows_a_cluster_and_tells_of_a_member_that_dies(folder: Fold
         expected = {("EtcdNoFailureTolerance", ""), ("EtcdMemberDown", "etcd-1")}
         prometheus.wait_until(lambda: expected <= prometheus.firing(), 60)
     assert certificate_in(scrape_of(folder)) == before  # it is not issued again
+
+
+def test_the_targets_of_prometheus_follow_the_members(folder: Folder) -> None:
+    folder.run("up")
+    file = folder.path / ".etcdpilot/dev/cluster.yaml"
+
+    def members() -> set[tuple[str, str, str]]:
+        rows = folder.run("status", "-o", "json").document["members"]
+        return {(row["name"], f"{row['client_urls'][0]}/metrics", "up") for row in rows}
+
+    with monitored(folder, faster=5) as prometheus:
+        before = members()
+        assert prometheus.targets("etcd-dev") == before
+        folder.run("member", "replace", "etcd-1", "--yes")
+        after = members()
+        assert after != before
+        prometheus.wait_until(lambda: prometheus.targets("etcd-dev") == after, 60)
+        prometheus.wait_until(lambda: not prometheus.ask("alerts")["alerts"], 60)
+
+        # An edit that is not applied is no member, and a cluster that is down keeps its targets.
+        file.write_text(file.read_text().replace("members:\n", f"members:\n{PLANNED_MEMBER}"))
+        for pid in folder.members().values():
+            os.kill(pid, signal.SIGKILL)
+        prometheus.wait_until(lambda: ("EtcdQuorumLost", "") in prometheus.firing(), 60)
+        assert prometheus.targets("etcd-dev") == {(name, url, "down") for name, url, _ in after}
 
 
 def certificate_in(scrape: str) -> bytes:

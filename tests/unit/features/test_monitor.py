@@ -21,6 +21,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
+from etcdpilot.features.monitor.discovery import targets_of_members
 from etcdpilot.features.monitor.exporter import Latest
 from etcdpilot.features.monitor.metrics import (
     ClusterLook,
@@ -38,7 +39,7 @@ from etcdpilot.features.monitor.targets import (
 )
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.reports.certificate_rows import CertificateRow
@@ -110,18 +111,43 @@ def test_endpoints_that_belong_to_no_member_are_omitted() -> None:
     assert found.targets == (Target("m1", "10.0.0.1:2379", True),)
 
 
+def test_prometheus_is_told_the_members_that_etcd_lists() -> None:
+    def entry(number: int, name: str, *, is_learner: bool = False) -> MemberEntry:
+        clients = (f"https://10.0.0.{number}:2379",) if name else ()
+        return MemberEntry(number, name, (f"https://10.0.0.{number}:2380",), clients, is_learner)
+
+    listed = (
+        entry(11, "etcd-0"),
+        entry(12, ""),  # a voter that has never started counts for the quorum
+        entry(21, "of-a-colleague"),
+        entry(22, "learner", is_learner=True),
+        entry(23, "", is_learner=True),
+        entry(24, "etcd-0", is_learner=True),
+    )
+    assert targets_of_members(listed, cluster(member(0), member(1), member(2))) == (
+        Target("etcd-0", "10.0.0.11:2379", True),
+        Target("etcd-1", "10.0.0.12:2379", True),
+        Target("learner", "10.0.0.22:2379", True),
+        Target("of-a-colleague", "10.0.0.21:2379", True),
+    )
+
+
 # The scrape configuration
 
 
 def test_each_target_is_labelled_with_its_cluster_and_member() -> None:
-    members, exporter = scrape_document(OURS, ClientFiles("/ca", "/crt", "/key"), "127.0.0.1:2378")[
-        "scrape_configs"
-    ]
+    (members,) = scrape_document(OURS, ClientFiles("/ca", "/crt", "/key"))["scrape_configs"]
     assert members["tls_config"] == {"ca_file": "/ca", "cert_file": "/crt", "key_file": "/key"}
     assert members["static_configs"][2] == {
         "targets": ["10.0.0.13:2379"],
-        "labels": {"cluster": "prod", "member": "etcd-2"},
+        "labels": {"cluster": "prod", "member": "etcd-2", "__scheme__": "https"},
     }
+
+
+def test_with_the_exporter_the_configuration_names_no_member() -> None:
+    members, exporter = scrape_document(OURS, ClientFiles(), "127.0.0.1:2378")["scrape_configs"]
+    assert "static_configs" not in members
+    assert members["http_sd_configs"][0]["url"] == "http://127.0.0.1:2378/targets?cluster=prod"
     assert exporter["static_configs"] == [{"targets": ["127.0.0.1:2378"]}]
 
 
@@ -129,14 +155,14 @@ def test_members_with_and_without_tls_can_be_in_one_job() -> None:
     mixed = MonitoredCluster("c", (Target("a", "a:1", True), Target("b", "b:1", False)))
     (members,) = scrape_document(mixed, ClientFiles())["scrape_configs"]
     schemes = [each["labels"].get("__scheme__") for each in members["static_configs"]]
-    assert (members["scheme"], schemes) == ("http", ["https", None])
+    assert (members["scheme"], schemes) == ("http", ["https", "http"])
 
 
 def test_the_certificate_for_prometheus_is_in_a_directory_that_it_can_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(member(0)), tmp_path / "state", ())
-    monkeypatch.setattr(client_certificate, "HOME", tmp_path)
+    monkeypatch.setattr(client_certificate, "PROMETHEUS_HOME", tmp_path)
     monkeypatch.setattr(client_certificate, "is_user", lambda name: True)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     assert client_certificate.usual_place(chosen, None) == (tmp_path / "etcd-prod", "prometheus")

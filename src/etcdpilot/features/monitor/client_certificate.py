@@ -15,10 +15,10 @@ from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.timer_folders import PROMETHEUS_HOME
 from etcdpilot.workflows.pki.certificates import issue_client
 
 NAME = "prometheus"  # of the certificate, and of the user that Debian's package creates
-HOME = Path("/etc/prometheus")
 
 
 def client_files(
@@ -37,7 +37,7 @@ def client_files(
         directory = Path(before.directory)
     if directory is None:
         directory, owner = usual_place(chosen, owner)
-        in_place = in_place or directory.is_relative_to(HOME)
+        in_place = in_place or directory.is_relative_to(PROMETHEUS_HOME)
     options = ClientOptions(
         NAME,
         "",
@@ -63,8 +63,8 @@ def is_usable(options: ClientOptions, state: StateFolder) -> bool:
 
 def usual_place(chosen: SelectedCluster, owner: str | None) -> tuple[Path, str | None]:
     """Where Prometheus can read it, if it is installed here and this user may write there."""
-    usual = HOME / f"etcd-{chosen.wanted.name}"
-    if os.geteuid() == 0 and HOME.is_dir() and is_user(NAME):
+    usual = PROMETHEUS_HOME / f"etcd-{chosen.wanted.name}"
+    if os.geteuid() == 0 and PROMETHEUS_HOME.is_dir() and is_user(NAME):
         return usual, owner or NAME
     if is_for_group(usual) and os.access(usual, os.W_OK):
         return usual, owner
@@ -84,7 +84,7 @@ def access_warning(chosen: SelectedCluster, files: ClientFiles) -> Advice:
     private = f"Only you can read the certificate in {directory}."
     if chosen.wanted.tls.issuer.copies_operator:
         return f"{private} Get one for Prometheus from your CA, and correct the paths."
-    usual = HOME / f"etcd-{chosen.wanted.name}"
+    usual = PROMETHEUS_HOME / f"etcd-{chosen.wanted.name}"
     group = NAME if is_user(NAME) else Placeholder("GROUP")
     scrape = Command("monitor scrape --in-place", again=True).option("--certificates", usual)
     return Remedy(

@@ -78,10 +78,10 @@ class RepeatedLook:
     """Looks at the cluster that these options select, each time as its file then says."""
 
     def __init__(self, file: str | None, state: str | None, external: ExternalCluster) -> None:
-        self._options = external.with_password()
-        self._chosen = choose_cluster(file, state, self._options)
+        self.options = external.with_password()
+        self.chosen = choose_cluster(file, state, self.options)
         self._file = file
-        self._name = "" if isinstance(self._chosen, SelectedCluster) else self._chosen.name
+        self._name = "" if isinstance(self.chosen, SelectedCluster) else self.chosen.name
         self._full: Diagnosis | None = None  # the last one, with a look at hosts if there are any
         self._difference = DataDifference()
         self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
@@ -93,10 +93,10 @@ class RepeatedLook:
     async def look(self) -> ClusterLook:
         """Errors that concern the whole look are raised."""
         now = datetime.now(UTC)
-        if isinstance(self._chosen, SelectedCluster):
-            found = await self._with_hosts(self._chosen, now)
+        if isinstance(self.chosen, SelectedCluster):
+            found = await self._with_hosts(self.chosen, now)
         else:
-            found = await self._from_outside(self._chosen)
+            found = await self._from_outside(self.chosen)
         self._difference = self._difference.after(found)
         return ClusterLook(
             self._difference.added_to(found),
@@ -110,21 +110,21 @@ class RepeatedLook:
 
     async def compare_completely(self) -> bool:
         """Compare the data whatever its size, for the following looks. Whether it is the same."""
-        if isinstance(self._chosen, SelectedCluster):
-            chosen = select_cluster(str(self._chosen.file), str(self._chosen.state))
-            async with logged_in(chosen, self._options) as context:
+        if isinstance(self.chosen, SelectedCluster):
+            chosen = select_cluster(str(self.chosen.file), str(self.chosen.state))
+            async with logged_in(chosen, self.options) as context:
                 found = await diagnose_members(context, effort=Effort.COMPLETE)
         else:
             found = await diagnose_external_cluster(
-                self._chosen.config(), self._name, self._full, effort=Effort.COMPLETE
+                self.chosen.config(), self._name, self._full, effort=Effort.COMPLETE
             )
         self._difference = self._difference.after(found)
         return bool(self._difference.equal)
 
     async def _with_hosts(self, chosen: SelectedCluster, now: datetime) -> Diagnosis:
         chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
-        self._chosen = chosen
-        async with logged_in(chosen, self._options) as context:
+        self.chosen = chosen
+        async with logged_in(chosen, self.options) as context:
             if self._full is None or now - self._full.evidence.now >= HOSTS_EVERY:
                 self._full = found = await diagnose_cluster(context)
             else:
@@ -137,7 +137,7 @@ class RepeatedLook:
         if old := chosen.described:
             with suppress(EtcdpilotError):  # the timer is compared with the file as it is now
                 current = select_cluster(str(old.file), str(old.state), needs_hosts=False)
-                self._chosen = replace(chosen, described=current)
+                self.chosen = replace(chosen, described=current)
         config = chosen.config()
         self._full = found = await diagnose_external_cluster(config, self._name, self._full)
         if any(each.answers for each in found.evidence.members):
@@ -157,7 +157,7 @@ class RepeatedLook:
         await self._certificates.renew(now, rows)
         await self._backups.renew(now, lambda: known_backups(context, self._file, has_file))
         self._days_until_full = forecast(context, found)
-        described = described_by_file(self._chosen)
+        described = described_by_file(self.chosen)
         self._problems = current_problems(context.state, self._full or found, described)
         if described is not None:
             with suppress(EtcdpilotError):  # the last known deadline still counts

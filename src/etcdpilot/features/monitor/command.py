@@ -14,6 +14,7 @@ from etcdpilot.console.groups import Verbs, flag, renamed_option
 from etcdpilot.console.selecting.endpoints import (
     AnyCluster,
     absolute,
+    described_by_file,
     from_anywhere,
     opened,
 )
@@ -26,14 +27,13 @@ from etcdpilot.console.selecting.invocation import (
     shared,
 )
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import Command
+from etcdpilot.model.addresses import EXPORTER
+from etcdpilot.model.advice import Command, mention
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.monitor.scrape_config import ClientFiles
     from etcdpilot.features.monitor.targets import MonitoredCluster
-
-LISTEN = "127.0.0.1:2378"
 
 
 @click.group(cls=Verbs)
@@ -56,10 +56,8 @@ with_export = flag(
 @with_export
 @click.option(
     "--export-address",
-    default=LISTEN,
-    show_default=True,
     metavar="HOST:PORT",
-    help="Where Prometheus reaches `monitor export`.",
+    help=f"Where Prometheus reaches `monitor export`.  [default: the exporter of `upkeep install`, or {EXPORTER}]",
 )
 @click.option(
     "--certificates",
@@ -81,33 +79,35 @@ with_export = flag(
 def scrape(
     call: Invocation,
     without_export: bool,
-    export_address: str,
+    export_address: str | None,
     certificates: Path | None,
     owner: str | None,
     in_place: bool,
 ) -> None:
     """Print the scrape configuration for Prometheus.
 
+    Prometheus gets the members from `monitor export`, so the configuration stays right when they
+    change. With --no-export, it lists the present members.
+
     If members require client certificates, `scrape` first issues or renews one for Prometheus."""
     from etcdpilot.features.monitor.scrape_config import as_yaml, scrape_document
+    from etcdpilot.workflows.timers.exporter_service import reached_at
 
     chosen, cluster = monitored_cluster(call)
+    address = "" if without_export else reached_at(described_by_file(chosen), export_address)
     files = files_for(chosen, cluster, certificates, owner, in_place=in_place)
-    scrape = (
-        Command("monitor scrape").option("--certificates", certificates).option("--owner", owner)
-    )
-    address = "" if export_address == LISTEN else export_address
-    again = cluster.line(
-        scrape.option("--export-address", address).plus("--no-export" if without_export else "")
-    )
     about = (
         f"How Prometheus collects the metrics of {cluster.name}. Add these jobs to `scrape_configs` in prometheus.yml,\n"
-        f"or name this file in `scrape_config_files`. After members have changed, write it again: {again}"
+        "or name this file in `scrape_config_files`.\n"
     )
-    if not without_export:
-        export = cluster.line(Command("monitor export").option("--listen", address))
-        about += f"\nThe job {cluster.export_job} needs this command, which keeps running: {export}"
-    document = scrape_document(cluster, files, "" if without_export else export_address)
+    if without_export:
+        again = Command("monitor scrape --no-export").option("--certificates", certificates)
+        about += f"After members have changed, write it again: {cluster.line(again.option('--owner', owner))}"
+    else:
+        about += (
+            f"Both jobs need {mention('monitor export')} at {address}. It also names the members."
+        )
+    document = scrape_document(cluster, files, address)
     click.echo(as_yaml(document, about), nl=False)
 
 
@@ -141,7 +141,7 @@ def grafana(call: Invocation, without_export: bool) -> None:
 @shared(FILE, OUTPUT, ENDPOINTS_ONLY)
 @click.option(
     "--listen",
-    default=LISTEN,
+    default=EXPORTER,
     show_default=True,
     metavar="ADDRESS:PORT",
     help="Address to listen on, for Prometheus.",
@@ -162,10 +162,11 @@ def grafana(call: Invocation, without_export: bool) -> None:
     help="How often the cluster is checked.",
 )
 def export(call: Invocation, listen: str, textfile: str | None, every: float) -> None:
-    """Serve metrics that etcd does not have.
+    """Serve metrics that etcd does not have, and tell Prometheus the present members.
 
-    They show alarms, the expiry of certificates, the age of the newest backup, differences between
-    the members' data, the findings of `doctor`, and how many failures the cluster tolerates."""
+    The metrics show alarms, the expiry of certificates, the age of the newest backup, differences
+    between the members' data, the findings of `doctor`, and how many failures the cluster
+    tolerates. `upkeep install` can install this command as a service."""
     from etcdpilot.features.monitor.collector import RepeatedLook
     from etcdpilot.features.monitor.exporter import serve, write_once
 

@@ -1,4 +1,4 @@
-"""Serves metrics over HTTP, or writes them into a file."""
+"""Serves metrics and targets over HTTP, or writes the metrics into a file."""
 
 import asyncio
 import time
@@ -7,17 +7,19 @@ from pathlib import Path
 from typing import NoReturn
 
 import click
-from prometheus_client import CollectorRegistry, generate_latest, start_http_server
+from prometheus_client import CollectorRegistry, generate_latest, make_wsgi_app, start_http_server
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from etcdpilot.features.monitor.collector import RepeatedLook, warn
+from etcdpilot.features.monitor.discovery import PresentTargets, with_discovery
 from etcdpilot.features.monitor.metrics import ClusterLook, metrics_of
+from etcdpilot.features.monitor.scrape_config import TARGETS_SECONDS
 from etcdpilot.files.atomic_writes import write_private
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.reports.progress import ignore, listener
+from etcdpilot.workflows.timers.exporter_service import listen_url
 
 HOUR, DAY = 3600.0, 86400.0
 SHARE_OF_TIME = 0.002  # in which members are read for the comparison
@@ -52,18 +54,31 @@ async def serve(
 ) -> NoReturn:
     """Until it is ended. If a look fails, the metrics of the one before stay, with their time."""
     latest = Latest(await looks.look())
-    start(listen, latest.registry)
+    present = PresentTargets(looks.chosen, looks.options)
+    await present.renew()
+    start(listen, latest.registry, present)
     click.echo(f"Metrics: http://{listen}/metrics", err=True)
     listening(f"http://{listen}/metrics")
     comparing = asyncio.create_task(compare_seldom(looks, every))
+    following = asyncio.create_task(follow_members(present, min(every, TARGETS_SECONDS)))
     while True:
         await asyncio.sleep(every)
-        if comparing.done():
-            comparing.result()  # raises what has ended it
+        for task in (comparing, following):
+            if task.done():
+                task.result()  # raises what has ended it
         try:
             latest.metrics = tuple(metrics_of(await looks.look()))
         except EtcdpilotError as error:
             warn(error)
+
+
+async def follow_members(present: PresentTargets, pause: float) -> NoReturn:
+    """Renew the targets while somebody asks for them. A look is too slow and too rare for that."""
+    listener.set(ignore)
+    while True:
+        await asyncio.sleep(pause)
+        if present.was_asked:
+            await present.renew()
 
 
 async def compare_seldom(looks: RepeatedLook, pause: float) -> NoReturn:
@@ -80,16 +95,11 @@ async def compare_seldom(looks: RepeatedLook, pause: float) -> NoReturn:
             warn(error)
 
 
-def start(listen: str, registry: CollectorRegistry) -> None:
+def start(listen: str, registry: CollectorRegistry, present: PresentTargets) -> None:
+    address = listen_url(listen)
     try:
-        address = MemberUrl.parse(f"http://{listen}")
-    except ValueError:
-        raise SpecError(
-            f"{listen} is not an address with a port.",
-            remedy="Write it as 127.0.0.1:2378 or [::1]:2378.",
-        ) from None
-    try:
-        start_http_server(address.port, address.host, registry)
+        server, _ = start_http_server(address.port, address.host, registry)
+        server.set_app(with_discovery(make_wsgi_app(registry), present))
     except OSError as error:
         raise SpecError(
             f"Cannot listen on {listen}.",

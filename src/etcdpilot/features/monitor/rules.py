@@ -146,7 +146,9 @@ TOLERATED = "cluster:etcd_failures_tolerated:count"
 
 def recordings(cluster: MonitoredCluster) -> dict[str, str]:
     of = Series(cluster)
-    learners = f"(last_over_time({of('etcd_server_is_learner')}[1d]) == 1)"
+    # A learner that is down still is one. One that was removed says nothing about its successor.
+    was_learner = f"(last_over_time({of('etcd_server_is_learner')}[1d]) == 1)"
+    learners = f"({was_learner} and {of('up')})"
     voters = f"({of.recorded(WORKING)} unless on (cluster, member) {learners})"
     return {
         WORKING: f"max {EACH} (max_over_time({of('etcd_server_has_leader')}[{RESTART}])) "
@@ -186,8 +188,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "{{ $labels.member }} is down, or has no leader.",
         "It does not answer, or has no connection to the other members. If its machine is gone for good: "
-        f"{cluster.line(Command('member replace {}', member))}. If it was removed, write the configuration of "
-        f"Prometheus again: {cluster.line(Command('monitor scrape'))}",
+        f"{cluster.line(Command('member replace {}', member))}",
         ("CLU-004", "DATA-001"),
         command=cluster.line(Command("repair") if cluster.managed else Command("doctor")),
     )
@@ -353,7 +354,8 @@ def monitoring_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         10 * MINUTE,
         WARNING,
         f"Prometheus has no metrics of {{{{ $labels.member }}}} ({cluster.name}).",
-        "Its configuration lacks the member, or names another port. Write the configuration again.",
+        f"Check that Prometheus reaches {mention('monitor export')}, which names the members. A configuration from "
+        "--no-export lists them, and must be written again when they change.",
         command=cluster.line(Command("monitor scrape")),
     )
 
@@ -428,7 +430,8 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         SILENT_MINUTES * MINUTE,
         WARNING,
         f"Alarms, certificates and backups of {cluster.name} are not monitored.",
-        f"The metrics of {mention('monitor export')} are missing or old. Start it, and see that Prometheus reaches it.",
+        f"The metrics of {mention('monitor export')} are missing or old. Start it, and see that Prometheus reaches it. "
+        "Until then, Prometheus learns of no change of the members, and forgets them if it restarts.",
         command=cluster.line(Command("monitor export")),
     )
 

@@ -1,13 +1,18 @@
 """The configuration with which Prometheus collects the metrics of a cluster."""
 
 from typing import Any
+from urllib.parse import urlencode
 
 import yaml
 
-from etcdpilot.features.monitor.targets import MonitoredCluster
+from etcdpilot.features.monitor.targets import MonitoredCluster, Target
 from etcdpilot.libs.values import dataclass
 
 SCRAPE_SECONDS = 15
+TARGETS_PATH = "/targets"
+# How often Prometheus asks for the targets, and the exporter for the members. Both waits together
+# are shorter than the time after which a silent member counts as down.
+TARGETS_SECONDS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +27,7 @@ class ClientFiles:
 def scrape_document(
     cluster: MonitoredCluster, files: ClientFiles, export: str = ""
 ) -> dict[str, Any]:
-    """`export`: HOST:PORT of `etcdpilot monitor export`; empty to leave it out."""
+    """`export`: HOST:PORT of `monitor export`, which names the members. Empty: they are listed."""
     secure = all(target.secure for target in cluster.targets)
     members: dict[str, Any] = {
         "job_name": cluster.job,
@@ -32,25 +37,25 @@ def scrape_document(
     if any(target.secure for target in cluster.targets) and files != ClientFiles():
         named = {"ca_file": files.ca, "cert_file": files.certificate, "key_file": files.key}
         members["tls_config"] = {name: path for name, path in named.items() if path}
-    members["static_configs"] = [
-        {
-            "targets": [target.address],
-            "labels": {"cluster": cluster.name, "member": target.member}
-            | ({"__scheme__": "https"} if target.secure and not secure else {}),
-        }
-        for target in cluster.targets
-    ]
-    jobs = [members]
-    if export:
-        jobs.append(
-            {
-                "job_name": cluster.export_job,
-                "scrape_interval": f"{SCRAPE_SECONDS}s",
-                "honor_labels": True,  # it names the cluster and the members itself
-                "static_configs": [{"targets": [export]}],
-            }
-        )
-    return {"scrape_configs": jobs}
+    if not export:
+        members["static_configs"] = [target_group(cluster.name, x) for x in cluster.targets]
+        return {"scrape_configs": [members]}
+    url = f"http://{export}{TARGETS_PATH}?{urlencode({'cluster': cluster.name})}"
+    members["http_sd_configs"] = [{"url": url, "refresh_interval": f"{TARGETS_SECONDS}s"}]
+    exporter = {
+        "job_name": cluster.export_job,
+        "scrape_interval": f"{SCRAPE_SECONDS}s",
+        "honor_labels": True,  # it names the cluster and the members itself
+        "static_configs": [{"targets": [export]}],
+    }
+    return {"scrape_configs": [members, exporter]}
+
+
+def target_group(cluster: str, target: Target) -> dict[str, Any]:
+    """Describe one member, for `static_configs` and for the HTTP service discovery."""
+    scheme = "https" if target.secure else "http"
+    labels = {"cluster": cluster, "member": target.member, "__scheme__": scheme}
+    return {"targets": [target.address], "labels": labels}
 
 
 def as_yaml(document: dict[str, Any], about: str) -> str:

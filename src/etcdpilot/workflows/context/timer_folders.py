@@ -9,6 +9,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import InstalledJob, JobKind, is_gone
 from etcdpilot.workflows.context.backup_stores import open_with_login
 
+PROMETHEUS_HOME = Path("/etc/prometheus")
+
 
 def store_folders(wanted: ClusterSpec, root: Path) -> list[str]:
     """List the stores of backups and of the state that are directories."""
@@ -22,6 +24,11 @@ def store_folders(wanted: ClusterSpec, root: Path) -> list[str]:
 def client_folders(root: Path) -> list[str]:
     """List those in which certificates of clients are renewed."""
     return [client.directory for client in issued_clients(StateFolder(root))]
+
+
+def prometheus_folder(cluster: str) -> Path:
+    """Return the usual place of the certificate for a Prometheus on this machine."""
+    return PROMETHEUS_HOME / f"etcd-{cluster}"
 
 
 def closed_folders(job: InstalledJob, wanted: ClusterSpec, root: Path) -> list[str]:

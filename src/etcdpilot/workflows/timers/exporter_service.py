@@ -16,6 +16,7 @@ from etcdpilot.workflows.timers import systemd_timer
 
 # For further clusters on this machine. The ports after the usual one are etcd's.
 FURTHER = tuple(f"127.0.0.1:{port}" for port in range(12378, 12478))
+ANY_ADDRESS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # with the loopback address of each
 START_SECONDS = 120  # it examines the hosts before it listens
 
 
@@ -43,6 +44,14 @@ def exporter_address(chosen: SelectedCluster, listen: str, *, is_wanted: bool) -
         if address not in taken and not obstacle_at(listen_url(address)):
             return address
     raise SpecError("No port is free for the exporter.", remedy="Name an address with --listen.")
+
+
+def reached_at(chosen: SelectedCluster | None, given: str | None) -> str:
+    """Return where Prometheus finds the exporter: at the `given` address, or the installed one."""
+    own = own_job(JobKind.EXPORT, StateFolder(chosen.state)) if chosen else None
+    address = given or (own.listen if own else "") or EXPORTER
+    url = listen_url(address)
+    return f"{socket.getfqdn()}:{url.port}" if url.host in ANY_ADDRESS else address
 
 
 def listen_url(listen: str) -> MemberUrl:
@@ -86,7 +95,7 @@ def export_job(chosen: SelectedCluster, upkeep: Job, address: str) -> Job:
 def wait_until_listening(unit: str, address: str) -> None:
     """Raise HostFailed if the service ends, or does not listen in time."""
     url, deadline = listen_url(address), time.monotonic() + START_SECONDS
-    host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(url.host, url.host)
+    host = ANY_ADDRESS.get(url.host, url.host)
     while time.monotonic() < deadline:
         with suppress(OSError), socket.create_connection((host, url.port), timeout=2):
             return

@@ -19,7 +19,11 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import JobKind, unit_name
 from etcdpilot.workflows.backup.backup_schedule import require_schedule
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.context.timer_folders import client_folders, store_folders
+from etcdpilot.workflows.context.timer_folders import (
+    client_folders,
+    prometheus_folder,
+    store_folders,
+)
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import is_secret, store_variables
 from etcdpilot.workflows.timers.systemd_timer import CRON_PATH
@@ -140,6 +144,7 @@ def writable(chosen: SelectedCluster) -> list[str]:
     of clients are renewed."""
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
     folders += store_folders(chosen.wanted, chosen.state) + client_folders(chosen.state)
+    folders.append(str(prometheus_folder(chosen.wanted.name)))  # `monitor scrape` comes later
     return list(dict.fromkeys(folders))
 
 

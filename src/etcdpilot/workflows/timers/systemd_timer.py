@@ -32,6 +32,7 @@ from etcdpilot.rendering.env_file import env_quoted
 from etcdpilot.rendering.messenger import COMMAND_VARIABLE, messenger_units
 from etcdpilot.rendering.schedule import Job, messenger_of, service_text, timer_text
 from etcdpilot.state.schedules import BOOTED
+from etcdpilot.workflows.context.timer_folders import prometheus_folder
 from etcdpilot.workflows.timers.store_access import store_variables
 
 HERE = "this machine"
@@ -150,7 +151,8 @@ def make_writable(job: Job) -> None:
     it write only to those that exist."""
     owner = None if job.user in ("", "root") else find_owner(job.user)
     for folder in job.writable:
-        make_directory_for(Path(folder), owner)
+        if Path(folder) != prometheus_folder(job.cluster):  # its group must be that of Prometheus
+            make_directory_for(Path(folder), owner)
 
 
 def install(job: Job, secrets: Mapping[str, str]) -> Installed:

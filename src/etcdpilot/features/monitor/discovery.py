@@ -1,0 +1,117 @@
+"""Tells Prometheus the present members, by its HTTP service discovery.
+
+They come from etcd's member list. The cluster file may have a pending edit, or lack a colleague's
+change, and a target that is no member raises the alerts of a member that is down.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from http import HTTPStatus
+from urllib.parse import parse_qs
+from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
+from etcdpilot.console.selecting.cluster_selection import select_cluster
+from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, logged_in, opened
+from etcdpilot.features.monitor.scrape_config import TARGETS_PATH, target_group
+from etcdpilot.features.monitor.targets import Target, at, of_external_cluster, target_of
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.interfaces import is_unread
+from etcdpilot.workflows.change.applied_file import as_applied
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+LIST_SECONDS = 3.0
+
+
+class PresentTargets:
+    """Holds the last known targets. They stay while no member answers, so that alerts fire."""
+
+    def __init__(self, chosen: AnyCluster, options: ExternalCluster) -> None:
+        self._chosen, self._options = chosen, options
+        self.cluster = ""
+        self.targets: tuple[Target, ...] = ()
+        self.was_asked = False  # by Prometheus, since the last renewal
+
+    async def renew(self) -> None:
+        """A failure is not reported, because the next look at the cluster meets it too."""
+        self.was_asked = False
+        with suppress(EtcdpilotError):
+            if isinstance(self._chosen, SelectedCluster):
+                await self._ask_own_members(self._chosen)
+            else:
+                await self._ask_external_members(self._chosen)
+
+    async def _ask_own_members(self, chosen: SelectedCluster) -> None:
+        with suppress(EtcdpilotError):  # a mistake in the file leaves the last valid one
+            self._chosen = chosen = select_cluster(str(chosen.file), str(chosen.state))
+        async with logged_in(chosen, self._options) as context:
+            wanted = chosen.wanted
+            with suppress(EtcdpilotError):
+                wanted = as_applied(wanted, context.state)
+            self.cluster = wanted.name
+            if not self.targets:
+                self.targets = tuple(target_of(x) for x in wanted.members if not is_unread(x))
+            members = context.connection.client().cluster
+            try:
+                listed = await members.list(timeout=LIST_SECONDS)
+            except EtcdpilotError:  # without a quorum
+                listed = await members.list(linearizable=False, timeout=LIST_SECONDS)
+        self.targets = targets_of_members(listed.members, wanted)
+
+    async def _ask_external_members(self, chosen: ExternalCluster) -> None:
+        async with opened(chosen, self._options) as context:
+            name, endpoints = context.wanted.name, context.connection.endpoints
+            found = of_external_cluster(name, context.wanted.names, endpoints, Selection())
+        self.cluster, self.targets = name, found.targets or self.targets
+
+
+def targets_of_members(entries: Sequence[MemberEntry], wanted: ClusterSpec) -> tuple[Target, ...]:
+    """Return a target for each listed member. The cluster file may know a port for its metrics.
+
+    The alerts know a learner only by its metrics, and by its name. So one that has not started is
+    left out, and so is one that replaces a voter of the same name.
+    """
+    voters = {entry.name for entry in entries if not entry.is_learner}
+    targets = []
+    for entry in entries:
+        if entry.is_learner and (not entry.client_urls or entry.name in voters):
+            continue
+        described = (x for x in (*wanted.members, *wanted.former) if not is_unread(x))
+        member = next((x for x in described if entry.is_at(x.advertise_peer_urls)), None)
+        if member is not None:
+            targets.append(replace(target_of(member), member=entry.name or member.name))
+        elif entry.client_urls:
+            with suppress(ValueError):  # a Unix socket
+                targets.append(at(entry.name, MemberUrl.parse(entry.client_urls[0])))
+    return tuple(sorted(targets, key=lambda target: (target.member, target.address)))
+
+
+def with_discovery(metrics: WSGIApplication, present: PresentTargets) -> WSGIApplication:
+    """Add the path of the targets to the application that serves the metrics.
+
+    After an answer other than 200, Prometheus keeps the targets that it has.
+    """
+
+    def respond(request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
+        if request["PATH_INFO"] != TARGETS_PATH:
+            return metrics(request, start)
+        present.was_asked = True
+        cluster, targets = present.cluster, present.targets
+        asked = parse_qs(request.get("QUERY_STRING", "")).get("cluster", [cluster])
+        body: object = [target_group(cluster, target) for target in targets]
+        status = HTTPStatus.OK
+        if not targets:
+            status, body = HTTPStatus.SERVICE_UNAVAILABLE, {"error": "No member has answered yet."}
+        elif asked != [cluster]:
+            status, body = HTTPStatus.NOT_FOUND, {"error": f"This exporter watches {cluster}."}
+        start(f"{status.value} {status.phrase}", [("Content-Type", "application/json")])
+        return [json.dumps(body).encode()]
+
+    return respond
