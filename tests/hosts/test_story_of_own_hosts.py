@@ -105,15 +105,17 @@ def build(reader: Reader, ledger: Ledger) -> None:
 
 
 def back_up_and_drill(reader: Reader, ledger: Ledger) -> None:
+    """The controller has no systemd of its own, so it gets a line for cron."""
     stores = reader.guide("operate/backups").example("copy:")
     reader.site.set_sections(stores)
     with ledger.writing():
-        reader.follow("operate/backups", "etcdpilot backup save")
+        reader.follow("operate/upkeep", "etcdpilot upkeep install --store /srv/backups", "--cron")
     settings = yaml.safe_load(stores)["backup"]
-    (backup,) = Path(settings["store"]).glob("prod/*.db")
+    (backup,) = Path(settings["store"]).glob("prod/*.db.zst.age")
     assert Path(settings["copy"]["store"], "prod", backup.name).read_bytes() == backup.read_bytes()
-    assert backup.stem in reader.follow("operate/backups", "etcdpilot backup list")
-    for verb in ("show", "verify", "drill"):
+    listed = reader.follow("operate/backups", "etcdpilot backup list")
+    assert backup.name.removesuffix(".db.zst.age") in listed
+    for verb in ("show", "verify"):
         reader.follow("operate/backups", f"etcdpilot backup {verb}")
     assert problems(reader.site.run("doctor", "-o", "json", code=None).stdout) == []
 

@@ -18,6 +18,7 @@ from lab.hosts.host_packages import install_mailer
 from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, bring_programs
 from lab.support.extent import only_long
 from lab.support.waits import until
+from tests.support.guides import Guide
 
 ROOT = Path(__file__).parent.parent.parent
 UNIT, FOLDER = "etcdpilot-upkeep-prod", "/home/admin/prod"
@@ -138,6 +139,43 @@ def test_the_timer_sends_local_mail_from_its_sandbox_or_no_heartbeat(three_hosts
     office.type("etcdpilot upkeep install", "~/moved")
     office.type("etcdpilot upkeep install --remove", "~/moved")
     assert not host.output_of("find /etc /run -name 'etcdpilot-*'; find /home/admin -user root")
+
+
+@only_long
+@pytest.mark.timeout(1200)
+def test_one_command_with_sudo_protects_a_cluster_from_the_host_of_a_member(
+    three_hosts: Lab,
+) -> None:
+    three_hosts.clean(1)
+    office = Office(three_hosts, three_hosts.hosts[0])
+    host, exporter = office.host, "etcdpilot-export-prod.service"
+    office.build([host], "1y")
+    install = Guide("operate/upkeep").command("etcdpilot upkeep install --store /srv/backups")
+    assert exporter in office.type(f"{install} --dry-run")
+    said = office.type(install)
+    assert "Run this command with sudo?" in said and "restored as a test" in said
+    assert host.show(f"{UNIT}.timer", "ActiveState") == "active"
+    assert not host.output_of("find /home/admin /srv/backups -user root")
+
+    url = re.search(r"url: (\S+)", office.type("etcdpilot monitor scrape"))[1]
+    fetch = f"import urllib.request as u; print(u.urlopen({url!r}).read().decode())"
+    assert f"{host.address}:2379" in host.output_of(shlex.join([sys.executable, "-c", fetch]))
+    assert host.show(exporter, "User") == "admin"
+    assert "! " not in host.journal(exporter)
+
+    host.output_of("chmod 755 /home/admin; chmod -R a+rX /srv/backups")
+    search = (
+        "grep -rlsE 'PRIVATE KEY|AGE-SECRET-KEY' /home /srv/backups /etc/etcdpilot /tmp /var/tmp"
+    )
+    assert not host.run(f"runuser -u etcd -- {search}", check=False).stdout
+    assert f"{FOLDER}/recovery.key" in host.run(search, check=False).stdout
+
+    office.type("mv prod moved", "~")
+    office.type("etcdpilot upkeep install", "~/moved")
+    assert "/home/admin/moved/" in host.show(exporter, "ExecStart")
+    office.type("etcdpilot upkeep install --remove", "~/moved")
+    assert host.show(exporter, "ActiveState") == "inactive"
+    assert not host.output_of("find /etc /run -name 'etcdpilot-*'")
 
 
 @only_long

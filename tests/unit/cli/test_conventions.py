@@ -70,6 +70,7 @@ MEANINGS = {
     "--scheduled": "timers|schedule",
     "--since": "this time",
     "--state": "the state directory",
+    "--store": "where backups are",
     "--user": "etcd user",
     "--wal-dir": "WAL",
     "--yes": "confirm|do not ask",

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
 @click.option(
     "--store",
     metavar="URL",
-    help="Where backups go: s3://bucket/prefix, gs://…, az://…, or a directory that is mounted from another machine.",
+    help="Where backups are to go: s3://bucket/prefix, gs://…, az://…, or a directory that is mounted from another "
+    "machine.",
 )
 @click.option(
     "--recovery-key",
@@ -53,8 +54,8 @@ if TYPE_CHECKING:
 @click.option(
     "--listen",
     metavar="ADDRESS:PORT",
-    help="Install the exporter at this address, also without --store.  [default: as before, or 127.0.0.1:2378 if "
-    "that is free]",
+    help="Address for the exporter to listen on. Installs it also without --store.  [default: as before, or "
+    "127.0.0.1:2378 if that is free]",
 )
 @click.option(
     "--every",
@@ -125,13 +126,17 @@ def install_all(
     from etcdpilot.workflows.timers.jobs import cron_text, upkeep_job
     from etcdpilot.workflows.timers.message_test import try_new_notify
     from etcdpilot.workflows.timers.timer_changes import dry_run_text, install_timer
-    from etcdpilot.workflows.upkeep.protection import prepare
+    from etcdpilot.workflows.upkeep.protection import prepare, require_writable_store
 
     protection = None if request.is_empty else prepare(chosen, request)
+    if protection:
+        require_writable_store(protection, root_creates=not cron)
     planned = replace(chosen, wanted=protection.wanted) if protection else chosen
     job = upkeep_job(planned, schedule)
     line = cron_text(planned, job) if cron else ""
     exporter = exporter_address(chosen, listen, is_wanted=protection is not None)
+    if cron and not (listen or protection):
+        exporter = ""  # a service that is installed stays as it is
     if call.dry_run and protection:
         units = dry_run_text(planned, job, line, exporter)
         raise DryRunEnded(Remedy(preview_backups(chosen, protection), units))
@@ -153,7 +158,7 @@ def install_all(
 
 def become_root(chosen: SelectedCluster, job: Job, request: ProtectionRequest) -> None:
     from etcdpilot.workflows.timers.jobs import require_files_of_root
-    from etcdpilot.workflows.timers.systemd_timer import require_systemd
+    from etcdpilot.workflows.timers.systemd_timer import make_writable, require_systemd
 
     again = request.added_to(Command("upkeep install", again=True))
     require_systemd(again)
@@ -162,6 +167,7 @@ def become_root(chosen: SelectedCluster, job: Job, request: ProtectionRequest) -
     continue_as_root(Remedy("Or print a line for your crontab:", again.plus("--cron")), keeps=keeps)
     if job.user == "root":
         require_files_of_root(chosen, job.writer)
+    make_writable(job)  # such as a new store in /srv
 
 
 def try_timer(call: Invocation, chosen: SelectedCluster, job: Job, *, force: bool) -> None:

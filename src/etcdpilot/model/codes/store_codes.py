@@ -30,7 +30,7 @@ STORE_CODES: dict[str, Explanation] = {
         "Backups in an object store are not encrypted",
         "The cluster file names an object store, but no `backup.encrypt-to`.",
         "Whoever can read the bucket has all keys and values. Whoever can write to it can replace a backup.",
-        "Make a key with `etcdpilot state new-key FILE`, and write its public key into `backup.encrypt-to`.",
+        "Run `etcdpilot upkeep install --recovery-key FILE`. Or write a public key of your own into `backup.encrypt-to`.",
     ),
     "BAK-009": Explanation(
         "The key that signs backups is not in the cluster file",

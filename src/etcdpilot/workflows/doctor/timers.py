@@ -388,6 +388,9 @@ def differences(timer: WatchedTimer, job: InstalledJob) -> Iterator[str]:
     if command and f"{MESSENGER_CHECKSUM}={checksum_of(command)}" not in job.environment:
         yield "`upkeep.notify.command` was not tested, and runs in a sandbox in which local mail fails."
     yield from recorder_differences(timer)
+    if exporter := own_job(JobKind.EXPORT, timer.state):
+        for path in filter(is_missing, (exporter.program, exporter.file, exporter.state)):
+            yield f"{exporter.title} names {path}, which does not exist."
 
 
 def recorder_differences(timer: WatchedTimer) -> Iterator[str]:

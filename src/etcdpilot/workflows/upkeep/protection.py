@@ -17,6 +17,7 @@ from etcdpilot.backups.interface import files_in
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.clusterfile.edit import set_backup, set_value
 from etcdpilot.clusterfile.loaded import FilePlace
+from etcdpilot.files.sudo import existing_part
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.libs.yaml_words import Setting
@@ -116,6 +117,24 @@ def changed_keys(text: str, edited: str) -> tuple[str, ...]:
 
 def backup_section(text: str) -> dict[str, Any]:
     return read_document(text).get("backup") or {}
+
+
+def require_writable_store(protection: Protection, *, root_creates: bool) -> None:
+    """Raise SpecError if the store is a directory that this user can neither use nor create."""
+    store = protection.backup.stores[0]
+    if store.is_remote:
+        return
+    folder = Path(store.store.removeprefix("file://"))
+    there = existing_part(folder)
+    if not there.is_dir():
+        raise SpecError(f"{folder} cannot be a store: {there} is not a directory.")
+    if os.access(there, os.W_OK | os.X_OK) or (root_creates and there != folder):
+        return
+    creating = Command.shell("sudo install -d -m 700 -o {} {}", os.geteuid(), folder)
+    raise SpecError(
+        f"This user cannot write to {there}.",
+        remedy=Remedy("Choose another store, or give this one to the user:", creating),
+    )
 
 
 def default_store(root: Path) -> str:
