@@ -33,7 +33,8 @@ that converts them.
 `--cacert`, `--cert` and `--key` are checked before the first connection. The key must belong to the certificate, and
 have no passphrase.
 
-A key or credentials in place of a path are refused, and not shown. Nor is the path of a missing password file.
+A key or credentials in place of a path are refused, and not shown. Nor is the path of a missing password file,
+unless it has an ending such as `.txt` or `.pw`.
 
 ## Typed values
 

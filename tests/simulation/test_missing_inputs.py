@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from lab.generators.simulate.actions import fault
+from lab.generators.simulate.actions import fault, lose_state
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
 from lab.generators.simulate.world import patroni
 from tests.simulation.story_steps import must
@@ -125,3 +125,69 @@ def test_files_for_other_tasks_block_no_recovery(begin):
         other = {"program": "other", "name": "shop", "hosts": [HOSTS[5]], "unit": "shop"}
         document["consumers"].append(other | {"file": "/etc/shop.conf", "template": "gone.tmpl"})
     survive_an_outage(user, unread_store=store["store"])
+
+
+def name_further_files(user):
+    """Return the paths of files for a new machine, by their keys. None of them exists."""
+    folder = user.site.file.parent
+    paths = {
+        "hosts.ssh.sudo-password-file": user.site.home.parent / "secrets" / "etcd-sudo",
+        "hosts.ssh.identity": folder / "id_ed25519",
+        "backup.copy.credentials-file": folder / "s3.ini",
+        "upkeep.heartbeat-file": folder / "heartbeat.txt",
+    }
+    with user.site.editing() as document:
+        ssh = document.setdefault("hosts", {}).setdefault("ssh", {})
+        ssh["sudo-password-file"] = str(paths["hosts.ssh.sudo-password-file"])
+        ssh["identity"] = "id_ed25519"
+        document["upkeep"] = {"heartbeat-file": "heartbeat.txt"}
+        document["backup"]["copy"] = {
+            "store": "s3://backups/etcd",
+            "endpoint": "http://127.0.0.1:9",
+            "credentials-file": "s3.ini",
+        }
+    return paths
+
+
+def test_a_colleague_learns_of_all_missing_files_at_once(begin):
+    user = begin(auth=True)
+    password = give_password_file(user, "ledger")
+    must(user, "apply --yes")
+    must(user, "backup save")
+    lose_state(user)
+    password.unlink()
+    paths = name_further_files(user) | {"auth.users[ledger].password-file": password}
+    take_over = f"state take-over --decrypt-with {user.site.home}/recovery.key"
+
+    def named_in(text):
+        return {key for key, path in paths.items() if f"{path} (`{key}`)" in text}
+
+    assert named_in(must(user, "doctor", code=1)) == set(paths)
+    assert named_in(must(user, f"{take_over} --dry-run", code=2)) == set(paths)
+    assert named_in(must(user, take_over, code=2)) == set(paths)
+    assert not user.site.state.exists()
+
+    paths["hosts.ssh.identity"].touch(0o600)  # a terminal can ask for the password of sudo
+    others = set(paths) - {"hosts.ssh.identity"}
+    assert named_in(must(user, take_over)) == others
+    assert named_in(must(user, "doctor --details")) == others
+
+
+def test_the_list_of_missing_files_repeats_no_password_that_stands_in_place_of_a_path(begin):
+    user = begin(auth=True)
+    with user.site.editing() as document:
+        entry = {"name": "ledger", "roles": ["orders"], "password-file": "Tr0ub4dor.3"}
+        document["auth"]["users"].append(entry)
+    text = must(user, "doctor --details", code=1)
+    assert "`auth.users[ledger].password-file`" in text and "Tr0ub4dor" not in text
+
+
+@pytest.mark.parametrize("can_log_in", [True, False])
+def test_status_on_a_new_machine_names_the_take_over(begin, can_log_in):
+    user = begin()
+    lose_state(user)
+    for machine in user.world.machines.values():
+        machine.refuses_logins = not can_log_in
+    text = must(user, "status", code=1)
+    assert text.count("etcdpilot state take-over") == 1
+    assert "TLS-010" not in text and "backup save" not in text

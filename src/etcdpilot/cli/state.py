@@ -16,6 +16,7 @@ from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, YES, I
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.workflows.context.dry_run import end_if_dry
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.group(cls=Verbs)
@@ -183,51 +184,66 @@ def take_over(
 
     Needs the cluster file, the backup store, and the recovery key or its passphrase. Gets the state
     directory, with the CA keys, from the newest backup. What has changed since is read from the
-    hosts. If the old machine returns, the hosts refuse its changes.
+    hosts. If the old machine returns, the hosts refuse its changes. It lists all files that the
+    cluster file names and this machine lacks.
     """
-    from etcdpilot.workflows.context.store_survey import survey_stores
+    from etcdpilot.workflows.context.missing_files import missing_files_text, naming_missing_files
     from etcdpilot.workflows.state import take_over as workflow
-    from etcdpilot.workflows.state.state_copies import recovery_key
-    from etcdpilot.workflows.state.stored_states import StateRequest
 
     if this_copy and (url or key):
         raise click.UsageError("--this-copy uses no backup, so it needs neither a store nor a key.")
-    if this_copy:
-        chosen, name, source = call.select_cluster(), None, "that it had"
-        workflow.require_own_copy(chosen)
-        end_if_dry("Would take over with this machine's state, and lock out the previous machine.")
-    else:
-        where = find_where(call.file, call.state, url, needs_hosts=True)
-        workflow.require_no_shared_state(where.chosen)
-        end_if_dry("Would take over with the state from the newest backup.")
-        backup = where.chosen.wanted.backup
-        private = recovery_key(backup.recovery_key if backup else "", key, passphrase)
-        again = Command("state take-over", again=True).option("--decrypt-with", key)
-        decide = partial(believes, is_trusted=trust_state_copy)
-        request = StateRequest((private,), again.option("--store", url), decide, say)
-        survey = asyncio.run(
-            survey_stores(where.chosen.wanted, where.chosen.state, url, seconds=20)
-        )
-        stores = survey.stores or [where.store]
-        name = asyncio.run(workflow.fetch_state(where.chosen, stores, request))
-        chosen = call.select_cluster()  # its file may have a new `state.signed-by`
-        source = f"from {clean(name)}"
-    taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}
-    if chosen.wanted.pods is not None:
+    chosen, name = call.select_cluster(), None
+    workflow.require_local_files(chosen.wanted, url, key, reads_store=not this_copy)
+    missing = missing_files_text(chosen.wanted)
+    with naming_missing_files(chosen.wanted):
         if this_copy:
+            workflow.require_own_copy(chosen)
+            would = "Would take over with this machine's state, and lock out the previous machine."
+            end_if_dry(Remedy(would, missing))
+        else:
+            workflow.require_no_shared_state(chosen)
+            end_if_dry(Remedy("Would take over with the state from the newest backup.", missing))
+            name = fetch_from_backups(call, url, key, is_trusted=trust_state_copy)
+            chosen = call.select_cluster()  # its file may have a new `state.signed-by`
+        source = f"from {clean(name)}" if name else "that it had"
+        if chosen.wanted.pods is None:
+            asyncio.run(workflow.claim(chosen.wanted, chosen.state, say))
+        elif this_copy:
             asyncio.run(workflow.record_identity_of_pods(chosen))
             source = "from the members"
+    taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}
+    call.print_result(taken, taken_over_text(chosen, source))
+    if missing:
+        say("! " + missing, err=True)
+
+
+def fetch_from_backups(
+    call: Invocation, url: str | None, key: str | None, *, is_trusted: bool
+) -> str:
+    """Import the newest copy of the state, and return its name."""
+    from etcdpilot.workflows.context.store_survey import survey_stores
+    from etcdpilot.workflows.state.state_copies import recovery_key
+    from etcdpilot.workflows.state.stored_states import StateRequest
+    from etcdpilot.workflows.state.take_over import fetch_state
+
+    where = find_where(call.file, call.state, url, needs_hosts=True)
+    chosen, backup = where.chosen, where.chosen.wanted.backup
+    private = recovery_key(backup.recovery_key if backup else "", key, passphrase)
+    again = Command("state take-over", again=True).option("--decrypt-with", key)
+    decide = partial(believes, is_trusted=is_trusted)
+    request = StateRequest((private,), again.option("--store", url), decide, say)
+    survey = asyncio.run(survey_stores(chosen.wanted, chosen.state, url, seconds=20))
+    return asyncio.run(fetch_state(chosen, survey.stores or [where.store], request))
+
+
+def taken_over_text(chosen: SelectedCluster, source: str) -> Advice:
+    if chosen.wanted.pods is not None:
         told = f"The state {source} is in {chosen.places.whole} now. To see it:"
-        call.print_result(taken, Remedy(told, Command("status")))
-        return
-    asyncio.run(workflow.claim(chosen.wanted, chosen.state, say))
-    call.print_result(
-        taken,
-        Remedy(
-            f"This machine manages {chosen.wanted.name} now, with the state {source}.",
-            "The hosts now refuse changes from the previous machine. Check the cluster, and set up its maintenance "
-            "here:",
-            Command("status"),
-            Command("upkeep install"),
-        ),
+        return Remedy(told, Command("status"))
+    return Remedy(
+        f"This machine manages {chosen.wanted.name} now, with the state {source}.",
+        "The hosts now refuse changes from the previous machine. Check the cluster, and set up its maintenance "
+        "here:",
+        Command("status"),
+        Command("upkeep install"),
     )

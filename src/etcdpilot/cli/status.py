@@ -18,8 +18,10 @@ from etcdpilot.console.selecting.invocation import (
     shared,
     without_waiting_for_stores,
 )
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.status import Status
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster, lacks_state
 
 
 @click.command()
@@ -51,9 +53,26 @@ def status(call: Invocation) -> None:
 def say_what_to_do(found: Status, chosen: AnyCluster) -> None:
     from etcdpilot.workflows.change.status import unfinished_work
 
-    for text in filter(None, (looks.findings_text(found), looks.reminders_text(found))):
+    reminders: Advice = looks.reminders_text(found)
+    if isinstance(chosen, SelectedCluster) and is_without_state(found, chosen):
+        from etcdpilot.workflows.context.missing_files import missing_state_text
+
+        inputs = found.diagnosis.inputs if found.diagnosis else None
+        is_next_step = inputs is not None and bool(inputs.observed.reachable)
+        reminders = "" if is_next_step else missing_state_text(chosen)
+    for text in filter(None, (looks.findings_text(found), reminders)):
         say(text)
     if isinstance(chosen, SelectedCluster):
         work = unfinished_work(chosen.state)
         if work.rotation is not None and not (work.destruction or work.restore):
             say("! " + work.rotation.reminder)
+
+
+def is_without_state(found: Status, chosen: SelectedCluster) -> bool:
+    """Tell whether something listens at the members' addresses, and this machine has no records."""
+    if found.is_missing or not found.is_bad or not chosen.wanted.abilities.uses_ssh:
+        return False
+    try:
+        return lacks_state(chosen.wanted, chosen.state)
+    except EtcdpilotError:  # the findings report a state that cannot be read
+        return False

@@ -5,6 +5,7 @@ import binascii
 import os
 import re
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
 
@@ -19,6 +20,7 @@ SIGNS = (
     rb"(?i:secret_access_key\s*=|AccountKey=|SharedAccessSignature=)",
     rb"\beyJ[\w-]{8,}\.eyJ",  # a JSON web token
 )
+SECRET_ENDINGS = (".txt", ".pw", ".pwd", ".pass", ".passwd", ".password", ".secret", ".url")
 NOT_A_PATH = "contains a private key or another secret, but must name a file"
 
 
@@ -33,6 +35,18 @@ def is_secret(text: str) -> bool:
             end = len(encoded) - (len(encoded) - start) % 4
             forms.append(binascii.a2b_base64(encoded[start:end]))
     return any(re.search(b"|".join(SIGNS), form, re.DOTALL) for form in forms)
+
+
+def is_plainly_path(path: Path, folder: Path | None = None) -> bool:
+    """Tell whether the path of a password file may be shown, because no password looks like it.
+
+    It has the ending of such a file, or it leads out of the `folder` of the cluster file, to which
+    a misplaced password would be relative.
+    """
+    if ":" in str(path):  # a URL
+        return False
+    is_elsewhere = folder is not None and len(path.parts) > 3 and not path.is_relative_to(folder)
+    return is_elsewhere or path.suffix in SECRET_ENDINGS
 
 
 def require_path(text: str, given_as: str) -> None:

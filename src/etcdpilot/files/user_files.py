@@ -15,7 +15,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
-from etcdpilot.files.misplaced_secrets import require_path
+from etcdpilot.files.misplaced_secrets import is_plainly_path, require_path
 from etcdpilot.libs.saved_text import (
     NotText,
     binary,
@@ -83,7 +83,8 @@ def opened(source: Source, kind: InputKind | None = None) -> Iterator[BinaryIO]:
         with Path(source).open("rb") as file:
             yield file
     except OSError as error:
-        if kind and kind.hides_path and not os.path.lexists(source):
+        is_hidden = kind and kind.hides_path and not is_plainly_path(Path(source))
+        if kind and is_hidden and not os.path.lexists(source):
             remedy = "Check its path, which is not shown because it may be the secret itself."
             raise UnreadableFile(f"The file with {kind.noun}", error, remedy) from None
         raise UnreadableFile(name_of(source), error, _how_to_get(kind)) from error

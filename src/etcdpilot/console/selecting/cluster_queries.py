@@ -98,16 +98,20 @@ def find_diagnosis(
     """Return the function that examines the cluster and its timer. The password is asked for once,
     even with --watch. `with_problems` adds what earlier runs of the maintenance have left open."""
     chosen = call.choose_cluster()
-    look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
     described = described_by_file(chosen)
     if described is None:
-        return look
+        return look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
+    from etcdpilot.workflows.context.missing_files import naming_missing_files, with_missing_files
     from etcdpilot.workflows.doctor.timers import with_timer_findings
     from etcdpilot.workflows.upkeep.current_problems import with_open_problems
 
+    wanted, root = described.wanted, described.state
+    with naming_missing_files(wanted):
+        look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
+
     async def with_timer(earlier: Diagnosis | None) -> Diagnosis:
-        diagnosis = await look(earlier)
-        wanted, root = described.wanted, described.state
+        with naming_missing_files(wanted):
+            diagnosis = with_missing_files(await look(earlier), wanted)
         diagnosis = with_timer_findings(diagnosis, wanted, root, by_timer=by_timer)
         return with_open_problems(diagnosis, root) if with_problems else diagnosis
 

@@ -125,14 +125,23 @@ async def password_for(login: SshLogin, user: str) -> SudoPassword:
             return from_file(Path(file).expanduser().absolute())
         if os.environ.get(SUDO_PASSWORD) and not IS_TIMER.get():
             return from_variable(os.environ[SUDO_PASSWORD])
-        if login.sudo_password_file:
+        if login.sudo_password_file and os.path.lexists(login.sudo_password_file):
             return from_file(Path(login.sudo_password_file))
-        if IS_TIMER.get() or not sys.stdin.isatty():
+        if not can_ask():
             raise no_password(login, user)
         if user not in TYPED:
             report(None)  # bars would paint over the question
             TYPED[user] = begin_shared_question(lambda: from_terminal(user, login))
     return await asyncio.shield(asyncio.wrap_future(TYPED[user]))
+
+
+def can_ask() -> bool:
+    return not IS_TIMER.get() and sys.stdin.isatty()
+
+
+def needs_no_file() -> bool:
+    """Tell whether this command can get the password without the file of the cluster file."""
+    return can_ask() or bool(os.environ.get(SUDO_PASSWORD_FILE) or os.environ.get(SUDO_PASSWORD))
 
 
 def from_variable(text: str) -> SudoPassword:
@@ -178,6 +187,10 @@ def from_terminal(user: str, login: SshLogin) -> SudoPassword:
 def no_password(login: SshLogin, user: str) -> NoRootShell:
     why = f"{user} may not become root without a password."
     key = "`sudo-password-file: FILE` below hosts.ssh in the cluster file"
+    if login.sudo_password_file:
+        missing = "The file that `sudo-password-file` names in the cluster file does not exist."
+        typed = "" if IS_TIMER.get() else " Or run this in a terminal, which asks for the password."
+        return NoRootShell(f"{why} {missing}", f"Create it, with mode 0600.{typed}")
     if IS_TIMER.get():
         remedy = f"A timer takes it only from a file with mode 0600. Name that as {key}."
         return NoRootShell(why, remedy)

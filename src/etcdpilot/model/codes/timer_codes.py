@@ -1,4 +1,4 @@
-"""The codes of `doctor` for the timer."""
+"""The codes of `doctor` for the timer and its machine."""
 
 from etcdpilot.model.codes.explanation import Explanation
 
@@ -40,5 +40,11 @@ TIMER_FINDINGS: dict[str, Explanation] = {
         "The last run of a task of `upkeep run` has failed, or has left a warning. `doctor` does not repeat the task.",
         "A failed drill means that the backups may be useless. Other tasks may only have met a passing fault.",
         "Remove the cause. Then run the task again: `etcdpilot upkeep run --only TASK`.",
+    ),
+    "TOOL-026": Explanation(
+        "Files that the cluster file names are missing",
+        "Credentials, passwords and keys are neither in Git nor in the backups, so a new machine lacks them.",
+        "A command that needs one of them fails, perhaps in an outage.",
+        "Bring the listed files to this machine, or correct their paths in the cluster file.",
     ),
 }

@@ -37,11 +37,15 @@ class SelectedCluster:
         return open_cluster(self.wanted, self.state, self.warnings)
 
 
+def lacks_state(wanted: ClusterSpec, root: Path) -> bool:
+    """Tell whether the cluster needs the records of the machine that built it, and has none."""
+    return wanted.has_hosts and wanted.adopted is None and StateFolder(root).identity() is None
+
+
 def require_records(chosen: SelectedCluster, impossible: str) -> None:
     """Raise SpecError if this machine has not built the cluster. `impossible` says what cannot be
     done without the records of it."""
-    built_here = chosen.wanted.has_hosts and chosen.wanted.adopted is None
-    if built_here and StateFolder(chosen.state).identity() is None:
+    if lacks_state(chosen.wanted, chosen.state):
         if operation := StateFolder(chosen.state).read(IMPORTING):
             why = f"The {operation.kind.value} is not finished."
             raise SpecError(impossible, why=why, remedy=Remedy("Finish it:", operation.command))

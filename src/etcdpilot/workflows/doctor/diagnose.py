@@ -22,7 +22,7 @@ from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import FORMER_HOST_RETURNED
+from etcdpilot.model.code_names import FORMER_HOST_RETURNED, UNTRUSTED_CERTIFICATE
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
@@ -591,6 +591,10 @@ async def certificate_findings(
     report = await certificates.report(context, hosts)
     silent = {name for name, host in await hosts if isinstance(host, Unknown)}
     unseen = tuple((place, why) for place, why in report.unseen if place not in silent)
+    has_own_cas = context.wanted.tls.issuer.creates_authorities and context.wanted.adopted is None
+    if has_own_cas and context.wanted.has_hosts and context.state.identity() is None:
+        # Only the state has the CAs with which the issuers would be compared.
+        return tuple(x for x in report.findings if x.rule != UNTRUSTED_CERTIFICATE), unseen
     return report.findings, unseen
 
 

@@ -9,10 +9,12 @@ from pathlib import Path
 
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.hosts.connection.sudo_password import needs_no_file
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.local_files import Need
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -26,6 +28,8 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE, RecordPlaces
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import CONTROLLER, IDENTITY, IMPORTING
+from etcdpilot.state.schedules import is_gone
+from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import DirectoryShelf
@@ -35,6 +39,7 @@ from etcdpilot.workflows.change.generations import publish, supersede
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.cluster_context import open_cluster
+from etcdpilot.workflows.context.missing_files import missing_files, missing_files_finding
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.state.records_from_hosts import (
     assume_identity,
@@ -54,6 +59,32 @@ from etcdpilot.workflows.state.stored_states import (
 
 COMMAND = "state take-over"
 CLAIM = OpenOperation(OperationKind.TAKE_OVER, ("state", "take-over", "--this-copy"))
+
+
+def require_local_files(
+    wanted: ClusterSpec, url: str | None, key_file: str | None, *, reads_store: bool
+) -> None:
+    """Raise SpecError with all missing files, if the take-over itself needs one of them."""
+    missing = missing_files(wanted)
+    needs = {Need.LOGIN, Need.STATE}
+    first = wanted.backup.store if wanted.backup else ""
+    if reads_store and (url or first).rstrip("/") == first.rstrip("/"):
+        needs.add(Need.STORE)
+    if not needs_no_file():
+        needs.add(Need.SUDO)
+    if not any(file.need in needs for file in missing):
+        return
+    finding = missing_files_finding(wanted, missing)
+    key = ""
+    public = wanted.backup.recovery_key if wanted.backup else ""
+    if (
+        reads_store
+        and public
+        and not needs_passphrase(public)
+        and (not key_file or is_gone(key_file))
+    ):
+        key = "The private recovery key is missing too. Name its file with --decrypt-with."
+    raise SpecError(finding.what, why=finding.why, remedy=Remedy(finding.remedy, key))
 
 
 async def fetch_state(

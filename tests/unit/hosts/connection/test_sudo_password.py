@@ -88,7 +88,10 @@ async def test_a_file_works_as_editors_save_it(file, encoding, end):
         (lambda file: file.chmod(0o644), "Other users can read"),
         (lambda file: file.write_text(""), "is empty"),
         (lambda file: file.write_text("sécret\nuser: ops\n"), "more than one line"),
-        (lambda file: file.unlink(), "cannot be read"),
+        (
+            lambda file: file.unlink(),
+            "`sudo-password-file` names in the cluster file does not exist",
+        ),
     ],
 )
 async def test_an_unusable_file_is_refused_before_sudo_gets_it(file, spoil, why):
@@ -109,6 +112,14 @@ async def test_the_timer_ignores_the_variable(file, monkeypatch):
     finally:
         IS_TIMER.set(False)
     assert "sudo-password-file" in str(refused.value.remedy)
+
+
+async def test_a_terminal_asks_if_the_file_is_missing(file, monkeypatch):
+    file.unlink()
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("getpass.getpass", lambda prompt: "typed")
+    login = SshLogin("10.0.0.1", sudo_password_file=str(file))
+    assert (await password_for(login, "a-colleague")).secret == b"typed"
 
 
 def test_no_child_process_inherits_it(monkeypatch):
