@@ -98,8 +98,12 @@ async def install_timer(
         if kind is JobKind.UPKEEP:
             done = replace(done, removed=remove_own(JobKind.BACKUP, state))
             done = with_recorder(done, chosen, job)
+            done = with_exporter(done, chosen, job, exporter) if exporter else done
+        # Last, because the units of a state directory that was moved are found by its former place.
         note_installation(state, kind, job.schedule, cron=False)
-    return with_exporter(done, chosen, job, exporter) if exporter else done
+    if done.exporter is not None:
+        wait_until_listening(done.exporter.timer, exporter)
+    return done
 
 
 def dry_run_text(chosen: SelectedCluster, job: Job, cron_line: str, exporter: str) -> str:
@@ -116,13 +120,12 @@ def dry_run_text(chosen: SelectedCluster, job: Job, cron_line: str, exporter: st
 def with_exporter(
     done: TimerChange, chosen: SelectedCluster, upkeep: Job, address: str
 ) -> TimerChange:
-    """Install the service for `monitor export`, and wait until it listens."""
+    """Install the service for `monitor export`, and start it."""
     job = export_job(chosen, upkeep, address)
     job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
     if owner := caller_in(chosen.state):  # the service must read what root has just written
         give_to(owner, chosen.state)
     installed = systemd_timer.install(job, variables)
-    wait_until_listening(installed.timer, address)
     return replace(done, exporter=installed, exporter_address=address)
 
 
