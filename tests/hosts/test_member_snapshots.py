@@ -133,6 +133,13 @@ def test_the_snapshots_outlast_every_change_of_certificates_and_members(lab, tmp
             assert host.output_of(f"stat -c '%U %a' {KEY}") == "root 600"
         assert site.has_nothing_to_do()
 
+    # A run that ends because its member stops has not failed.
+    hosts[0].run(f"systemd-run flock {DIRECTORY} sleep 5 && sleep 1")
+    hosts[0].run("systemctl start --no-block etcd-backup && sleep 1 && systemctl stop etcd")
+    assert hosts[0].show("etcd-backup", "ActiveState") == "inactive"
+    hosts[0].run("systemctl start etcd")
+    take_snapshot(hosts[0])
+
     kept = finished_snapshots(hosts[2])
     said = site.run("member", "replace", "etcd-2", spare.address, "--yes")
     assert len(finished_snapshots(spare)) == 1 and finished_snapshots(hosts[2]) == kept

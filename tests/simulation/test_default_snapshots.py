@@ -5,6 +5,9 @@ import shlex
 
 import pytest
 
+from etcdpilot.state.passphrases import PASSPHRASE
+from lab.generators.simulate.actions import fault
+from lab.support.extent import long_case
 from tests.simulation.story_steps import must, wait
 
 KEY = "/etc/etcd/tls/snapshots.key"
@@ -129,6 +132,21 @@ def test_an_outside_signer_is_not_asked_for_that_certificate_alone(begin):
     assert has_nothing_to_do(user) and NONE_TAKEN not in diagnosis(user)
 
 
+def test_without_the_passphrase_of_the_ca_apply_goes_on(begin, monkeypatch):
+    user = begin(auth=True, members=1)
+    with user.site.editing() as document:
+        document["tls"]["authority-passphrase"] = True
+    monkeypatch.setenv(PASSPHRASE, "a long passphrase")
+    must(user, "apply")
+    as_before_the_default(user)
+    monkeypatch.delenv(PASSPHRASE)
+    must(user, "apply")
+    assert not timers(user) and NONE_TAKEN in diagnosis(user)
+    monkeypatch.setenv(PASSPHRASE, "a long passphrase")
+    must(user, "apply")
+    assert len(hosts_with(user, KEY)) == len(timers(user)) == 1
+
+
 def test_a_restore_gives_an_emptied_host_its_timer_and_certificate(begin):
     user = begin(auth=True)
     must(user, "backup save")
@@ -144,3 +162,39 @@ def test_a_removed_member_keeps_its_snapshots_and_the_plan_says_so(begin):
     assert shlex.split(command)[:2] == ["find", "/var/backups/etcd/prod"]
     assert len(hosts_with(user, "Z.db")) == 3
     assert len(timers(user)) == len(hosts_with(user, KEY)) == 2
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "upkeep run",
+        "pki renew",
+        "pki rotate-ca",
+        "repair --yes",
+        long_case("restart"),
+        long_case("defrag --all"),
+        long_case("up"),
+    ],
+)
+def test_missing_timers_hold_up_no_other_command(begin, command):
+    """After an upgrade of etcdpilot, a timer on the controller may run long before `apply`."""
+    user = begin(auth=True)
+    as_before_the_default(user)
+    host = user.world.machines[user.site.read()["members"][0]["host"]]
+    before = host.read("/etc/etcd/tls/server.crt")
+    if command.startswith("repair"):
+        fault(user, "wipe", 0)
+    else:
+        wait(user, 300)
+    must(user, command)
+    if command.startswith(("upkeep", "pki")):
+        assert host.read("/etc/etcd/tls/server.crt") != before
+
+
+def test_repair_gives_a_reinstalled_host_its_timer_and_certificate(begin):
+    user = begin(auth=True)
+    fault(user, "wipe", 0)
+    host = user.world.machines[user.site.read()["members"][0]["host"]]
+    host.files = {x: y for x, y in host.files.items() if "backup" not in x and "snapshots" not in x}
+    must(user, "repair --yes")
+    assert len(hosts_with(user, KEY)) == len(timers(user)) == 3 and has_nothing_to_do(user)

@@ -14,6 +14,7 @@ SCRIPT = r"""#!/bin/sh
 # months is kept, all of the last hour, and the oldest until there are COUNT periods.
 # A tenth of the disk stays free, and the room that a restore needs. The oldest snapshots make way for that, but never
 # the newest sound one. NAME.last-run says how the last run ended: saved, skipped (exit code 75) or failed (1).
+# shellcheck disable=SC2086,SC2231 # DAY is a pattern
 set -eu
 export LC_ALL=C ETCDCTL_API=3
 umask 077
@@ -24,6 +25,7 @@ NEW_WAL=136388608 # two segments, and a margin
 DAY='[0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]' # not those of a member whose name begins with this one
 outcome=failed reason='the script ended early'
 own='' is_inside='' sound=''
+trap 'outcome=""; exit 0' TERM # it stops with its member, which is no failure
 
 fail() {
     reason=$1
@@ -160,7 +162,6 @@ place=$(env pwd -P)
 exec 9<.
 flock 9 # members of one host share the directory
 trap finish EXIT
-trap 'outcome=""; exit 0' TERM # it stops with its member, which is no failure
 remove_leftovers
 
 # Without a limit, snapshot save waits for a member that does not answer.

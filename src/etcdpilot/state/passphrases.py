@@ -20,7 +20,7 @@ def is_sealed(key: str) -> bool:
 
 def has_ca_passphrase() -> bool:
     """Tell whether this run was given the passphrase, so that it need not ask for it."""
-    return bool(_ENTERED or os.environ.get(PASSPHRASE) or os.environ.get(FILE))
+    return bool(os.environ.get(PASSPHRASE) or os.environ.get(FILE))
 
 
 def ca_passphrase(*, new: bool = False) -> bytes:

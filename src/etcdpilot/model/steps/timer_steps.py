@@ -27,7 +27,7 @@ class StopTimers(OfMembers, KeepsMembership):
     members: tuple[str, ...]
     timer: str
 
-    traits = Trait.NONE
+    traits = Trait.HARMLESS | Trait.HOUSEKEEPING
     effects = NO_EFFECT
 
     def __str__(self) -> str:

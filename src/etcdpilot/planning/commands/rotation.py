@@ -56,6 +56,7 @@ from etcdpilot.planning.converge.existing_cluster import last_successor
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.members import without_member
 from etcdpilot.planning.converge.membership import is_added_by_others
+from etcdpilot.planning.converge.schedule import without_timer_steps
 from etcdpilot.planning.converge.services import (
     NEW_CERTIFICATE,
     restarts_for_certificates,
@@ -129,7 +130,7 @@ def is_absent(name: str, inputs: PlanningInput) -> bool:
 def steps_of_edits(rest: Plan) -> list[Step]:
     """Leave out the start of a minority. It is no edit of the cluster file, and the member may be
     silent only because its certificates have expired. Nor is the rest of a renewal an edit."""
-    steps = [each.step for each in rest.steps if not is_reload(each.step)]
+    steps = [step for step in without_timer_steps(rest) if not is_reload(step)]
     if rest.continues or not rest.start.quorum.holds:
         return steps
     return [step for step in steps if not isinstance(step, StartMembers)]
@@ -314,7 +315,7 @@ def rotation_plan(
     rest = apply_plan(inputs)
     if rest.refusals:
         return rest
-    steps = tuple(each.step for each in rest.steps)
+    steps = without_timer_steps(rest)
     owes_backup = owes_final_backup(recorded, now)
     if recorded.rotation is None and (just_rotated(recorded, now) or owes_backup) and not again:
         assert recorded.rotated is not None

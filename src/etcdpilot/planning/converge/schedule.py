@@ -66,6 +66,18 @@ def timers_last(steps: Sequence[Step]) -> tuple[Step, ...]:
     return tuple(sorted(steps, key=lambda step: isinstance(step, StartTimers)))
 
 
+def without_timer_steps(plan: Plan) -> tuple[Step, ...]:
+    """Return the plan's other steps. Timers hold up no command: each change ends with their steps,
+    as housekeeping."""
+
+    def is_for_timers(step: Step) -> bool:
+        if isinstance(step, WriteFiles):
+            return step.is_for_timers
+        return isinstance(step, StartTimers | StopTimers)
+
+    return tuple(each.step for each in plan.steps if not is_for_timers(each.step))
+
+
 def own_timers(inputs: PlanningInput) -> dict[str, BackupTimer]:
     """Return the timers of the reachable members.
 
