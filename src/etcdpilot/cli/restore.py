@@ -1,5 +1,8 @@
 """Defines the command `restore`, which restores a whole cluster from a snapshot."""
 
+from collections.abc import Sequence
+from itertools import takewhile
+
 import click
 
 from etcdpilot.console.groups import flag, renamed_option
@@ -14,12 +17,46 @@ from etcdpilot.console.recovery.restores import (
 )
 from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY
 from etcdpilot.console.selecting.completion import complete_backups
+from etcdpilot.console.selecting.endpoints import split
 from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.options import MEANT
+from etcdpilot.model.advice import Command, Placeholder, Remedy
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
 
 
-@click.command()
+class RestoreCommand(click.Command):
+    """Answers --host, which other commands take, with the ways that need no cluster file."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        words = [part for word in args for part in word.split("=", 1)]
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            if error.option_name != "--host":
+                raise
+        after = words[words.index("--host") + 1 :]
+        named = takewhile(lambda word: not word.startswith("-") and word != "latest", after)
+        raise needs_cluster_file(split(",".join(named)))
+
+
+def needs_cluster_file(hosts: Sequence[str]) -> SpecError:
+    named = list(hosts) or Placeholder("HOST…")
+    return SpecError(
+        "`restore` needs a cluster file, and does not take --host.",
+        remedy=Remedy(
+            "To bring deleted keys back from the members' own snapshots:",
+            Command("kv undo PREFIX --backup latest --only-missing --host {}", named),
+            "If the cluster is down:",
+            Command("repair --host {}", named),
+            "To replace all its data, write a cluster file first:",
+            Command("adopt {} > cluster.yaml", named),
+            Command("restore latest"),
+        ),
+    )
+
+
+@click.command(cls=RestoreCommand)
 @shared(FILE, OUTPUT)
 @click.argument(
     "snapshot_name", metavar="[FILE|NAME|latest]", required=False, shell_complete=complete_backups
@@ -76,6 +113,8 @@ def restore(
 ) -> None:
     """Restore the whole cluster from a backup, or to a recorded moment. The cluster loses
     everything that was written after that.
+
+    `latest` is the newest backup in the store, or a newer snapshot on a member's host.
 
     All members stop for a moment and start as a new cluster. The old data is renamed and stays on
     the hosts, so `undo` can go back to it. FILE may be encrypted, compressed, an archive, or a data

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 import yaml
@@ -14,8 +15,9 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
+from etcdpilot.model.spec.backups import DAILY, WORDS, OnMembers
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.found import AdoptedCluster, SnapshotTimer
 from etcdpilot.model.state.installed import InstalledMember
 
 DEFAULT_TOKEN = "etcd-cluster"
@@ -88,6 +90,9 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
         }
         for member, options, paths, place in zip(members, own, files, places, strict=True)
     ]
+    if cluster.timer:
+        written["backup"] = backup_section(cluster.timer, cluster.name)
+        written["tls"] |= login_of_timer(cluster.timer, members)
     if cluster.api_servers:
         written["consumers"] = consumers_of(cluster.api_servers)
     return written | {"adopted": adopted_section(cluster)}
@@ -103,6 +108,32 @@ def adopted_section(cluster: AdoptedCluster) -> dict[str, Any]:
         "separate": list(cluster.separate),
     }
     return {key: value for key, value in section.items() if value}
+
+
+def backup_section(timer: SnapshotTimer, name: str) -> dict[str, Any]:
+    """Ask for the snapshots that the members take now, and keep as many as they do."""
+    usual, schedule = OnMembers(), timer.schedule or DAILY
+    on_members: dict[str, Any] = {"schedule": schedule}
+    if timer.directory != f"/var/backups/etcd/{name}":
+        on_members["directory"] = timer.directory
+    keep = {}
+    match [int(each) for each in timer.keep.split("/") if each.isdecimal()]:
+        case [exactly]:
+            on_members["keep"] = exactly
+        case [periods, _, *months]:
+            if periods != usual.keep and schedule in WORDS:
+                keep[schedule] = periods
+            if months not in ([], [usual.months]):
+                keep["monthly"] = months[0]
+    return {"on-members": on_members, **({"keep": keep} if keep else {})}
+
+
+def login_of_timer(timer: SnapshotTimer, members: Sequence[InstalledMember]) -> dict[str, str]:
+    """Name the timer's certificate, unless it is the member's own, which `auth` gives no role."""
+    if not timer.certificate or any(x.path("cert-file") == timer.certificate for x in members):
+        return {}
+    path = PurePosixPath(timer.certificate)
+    return {"directory": str(path.parent), "client-file": path.stem}
 
 
 def only_for_these(shared: Mapping[str, str]) -> dict[str, str]:

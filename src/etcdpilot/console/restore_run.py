@@ -18,6 +18,7 @@ from etcdpilot.console.changing import plans
 from etcdpilot.console.changing.dialog import Terminal, confirm
 from etcdpilot.console.changing.way_back import way_back_document, way_back_text
 from etcdpilot.console.recovery.backup_stores import Finder, is_path, key_options
+from etcdpilot.console.recovery.member_snapshots import latest_text
 from etcdpilot.console.recovery.moments import chains_of, snapshot_or_moment
 from etcdpilot.console.recovery.restores import (
     backup_text,
@@ -44,7 +45,11 @@ from etcdpilot.model.steps.restore_steps import (
 )
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.cancel_restore import cancelling
-from etcdpilot.workflows.backup.restore_checks import require_newest
+from etcdpilot.workflows.backup.latest_on_members import (
+    interrupted_latest,
+    require_no_newer_snapshot,
+)
+from etcdpilot.workflows.backup.restore_checks import RESTORE, require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Dialog
@@ -239,16 +244,20 @@ class RestoreRun:
         if self.of_another and not self.into and not REQUESTED.get():
             REQUESTED.set(ANOTHER_CLUSTER)
         finder = Finder(call.file, call.state, self.url)
+        if name == LATEST:
+            name = await self.meaning_of_latest(finder, cluster)
         opening = snapshot_or_moment(finder, name, moment, ignore_hash=self.ignore_hash)
         is_at_latest = moment and not moment.time and not moment.revision
         if name == LATEST or is_at_latest:
             newest = await require_newest(
                 chains_of(finder), cluster.state, is_recorded=not name, tell=tell
             )
-            if newest.snapshot_repeats_recording:
-                opening = finder.snapshot(LATEST)
+            if is_at_latest and newest.recorded and interrupted_latest(cluster.state) is None:
+                require_no_newer_snapshot(newest, await finder.latest_on_members(RESTORE))
+            if name == LATEST or newest.snapshot_repeats_recording:
+                opening = finder.snapshot(LATEST, in_store=True)
         async with opening as file:
-            if not (self.into or self.is_file):
+            if not (self.into or (name and is_path(name))):
                 store = finder.where.store
                 await lost_site.warn_of_other_cas(cluster, store, name, self.command, tell)
             if file.manifest is not None and moment is None and call.prints_text and self.details:
@@ -265,6 +274,16 @@ class RestoreRun:
             terms = replace(terms, moment=moment)
             snapshot = restore.SnapshotFile.of(file, terms)
             await self.carry_out(snapshot, continues=continues)
+
+    async def meaning_of_latest(self, finder: Finder, cluster: SelectedCluster) -> str:
+        """Return the name of a member's snapshot if that is the newest, and else `latest`."""
+        if name := interrupted_latest(cluster.state):
+            return name
+        newest = await finder.latest_on_members(RESTORE)
+        if newest is None:
+            return LATEST
+        tell(latest_text(newest))
+        return newest.name
 
     async def carry_out(
         self, file: restore.SnapshotFile | None, *, continues: bool = False

@@ -260,6 +260,8 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
     save = "Take one now: " + Command("backup save")
     if found.overdue and found.age is None:
         why = "Unless another machine has saved one, the data cannot be restored."
+        if evidence.snapshots and evidence.snapshots.best:
+            why = "Unless another machine has saved one, no copy is off the members' hosts."
         yield Finding.warning("BAK-001", CLUSTER, "No verified backup is known yet.", why, save)
     elif found.overdue and found.age is not None:
         age = roughly(found.age)
@@ -268,6 +270,8 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"The newest verified backup is {age} old. The cluster file asks for one every {every}."
         )
         why = "What was written after it cannot be restored."
+        if evidence.snapshots and evidence.snapshots.best:
+            why = "No copy of what was written after it is off the members' hosts."
         collect = "Fetch and verify the backups that the members took: " + Command("backup collect")
         yield Finding.error("BAK-001", CLUSTER, what, why, collect if found.on_members else save)
     elif found.predates_restore and found.wanted_every is not None:

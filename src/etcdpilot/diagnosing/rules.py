@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.causes import (
 )
 from etcdpilot.diagnosing.client_side import access, client_paths, clients, consumers
 from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with_workable_advice
-from etcdpilot.diagnosing.database import contents, data, returned
+from etcdpilot.diagnosing.database import contents, data, member_snapshots, returned
 from etcdpilot.diagnosing.database.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.database.past_data import with_lost_writes
 from etcdpilot.diagnosing.members import (
@@ -55,6 +55,7 @@ RULES: tuple[Rule, ...] = (
     *identity.RULES,
     drift.edited_objects,
     *desired.RULES,
+    *member_snapshots.RULES,
     *options.RULES,
     *hosts.RULES,
     *data.RULES,

@@ -254,7 +254,7 @@ def etcdctl(spec: ClusterSpec, member: MemberSpec) -> list[str]:
     cert, key = files.server_cert, files.server_key
     if spec.has_snapshot_certificate:
         cert, key = snapshot_pair(spec, member)
-    elif spec.tls.has_client_file:
+    elif spec.tls.has_client_file or (spec.tls.client_file and spec.adopted):  # or it was there
         cert, key = client_pair(spec, member)
     return [*command, f"--cacert={files.client_ca}", f"--cert={cert}", f"--key={key}"]
 

@@ -24,6 +24,7 @@ from tests.support.guides import Guide
 # Each story, and the page that it reads where a call names none.
 STORIES = {
     "hosts/test_story_of_own_hosts.py": None,
+    "hosts/test_story_of_five_years.py": "../README",
     "hosts/test_story_of_foreign_units.py": "recover/repair",
     "hosts/test_story_of_compose.py": "recover/repair",
     "hosts/test_story_of_k3s.py": "recover/repair",

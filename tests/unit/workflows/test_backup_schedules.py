@@ -300,7 +300,7 @@ def test_a_line_for_cron_that_was_never_used_is_forgotten_once_members_take_back
 
 
 def test_no_schedule_is_missing_while_members_take_the_backups(tmp_path: Path) -> None:
-    wanted, state = cluster(backup=BackupSpec("", scheduled=True)), StateFolder(tmp_path)
+    wanted, state = cluster(backup=BackupSpec("/store", scheduled=True)), StateFolder(tmp_path)
     context = SimpleNamespace(wanted=wanted, state=state, clock=SimpleNamespace(now=lambda: NOW))
     assert known_backups(context).missing_schedules  # type: ignore[arg-type]
     state.note(SCHEDULES, NotedSchedules(members=True))

@@ -15,6 +15,7 @@ from etcdpilot.hosts.data_directory.data_start import DATA_START
 from etcdpilot.hosts.foreign.remote_machine import LINK, PROCESS, SEND
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
+from etcdpilot.hosts.scripts import snapshot_folder
 from etcdpilot.hosts.scripts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS, READ_LOG
 from etcdpilot.hosts.scripts.script_output import END
 from etcdpilot.hosts.scripts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
@@ -118,6 +119,11 @@ class MemoryHost:
         if script == data_files.SNAPSHOTS:
             files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
             return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
+        if script == snapshot_folder.SURVEY:
+            return survey_of(self.machine, *arguments)
+        if script == snapshot_folder.DIGESTS:
+            there = (path for path in arguments if path in self.machine.files)
+            return disk.said(*((path, digest_of(self.machine.read(path))) for path in there))
         if script in disk.WRITING:
             async with self.changing("changing kept copies") as machine:
                 return disk.WRITING[script](disk.Disk(machine.data), *arguments)
@@ -439,6 +445,25 @@ def restored_data(world, snapshot, arguments):
     own = next(each for each in members.values() if each.name == flags["name"])
     store = store.restored(members, int(flags.get("bump-revision", 0)))
     return Data(own.id, cluster_id(members), store, source=source)
+
+
+def digest_of(content):
+    return hashlib.sha256(content).hexdigest()
+
+
+def survey_of(machine, directory, member):
+    """A snapshot without a checksum file has the one that fits it."""
+
+    def text(path):
+        return machine.read(path).decode() if path in machine.files else ""
+
+    pairs = []
+    for path, file in machine.files.items():
+        if path.startswith(f"{directory}/") and path.endswith(".db"):
+            checksum = text(f"{path}.sha256") or digest_of(file.content)
+            pairs += [("path", path), ("size", str(len(file.content))), ("sum", checksum)]
+            pairs.append(("about", text(f"{path}.json")))
+    return disk.said(*pairs, ("last-run", text(f"{directory}/{member}.last-run")), ("end", "yes"))
 
 
 def sent_files(machine, mark, with_units, *paths):

@@ -1,12 +1,14 @@
 """Takes the place of the readers of a member's database and WAL."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from weakref import WeakValueDictionary
 
 from etcdpilot.hosts.data_directory.data_files import LIST
+from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.samples import SAMPLES, digested
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.wal.summary import LAST_ENTRIES, EntryMark
@@ -17,6 +19,8 @@ from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
 from etcdpilot.observing.starts.data_copies import copy_of_data
+from etcdpilot.observing.starts.data_damage import BoltPieces
+from etcdpilot.observing.starts.data_files import head_in
 from etcdpilot.observing.starts.kept_copies import DataOwner
 from etcdpilot.observing.starts.last_revision import RevisionInFiles
 from lab.generators.simulate.world.salvage import DAMAGED
@@ -159,3 +163,7 @@ def entries_of_copy(folder, member_id, indexes):
 
 async def head_at(run, file):
     """Pieces are read in a thread, so the whole file is fetched instead."""
+    with suppress(Corrupt, HostFailed):
+        content = await run("reading a snapshot", READ_BLOCKS, file.path, "0", str(file.size))
+        return head_in(BoltPieces(file, lambda _, at, length: content[at : at + length], BLOCK))
+    return None

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -70,9 +71,24 @@ def drill(
     """
     finder, moment = Finder(call.file, call.state, url), one_moment(at, revision, name)
     source = snapshot_or_moment(finder, name or "latest", moment, ignore_hash=ignore_hash)
+    if moment is None and name in (None, "latest"):
+        source = newest_for_drill(finder)
     found, ended = asyncio.run(run_drill(finder, name or "latest", source, etcd, members))
     call.print_report(as_document(found, ended), as_text(found))
     sys.exit(0 if found.holds else 1)
+
+
+@asynccontextmanager
+async def newest_for_drill(finder: Finder) -> AsyncIterator[BackupInput]:
+    """Open the store's newest backup, which must not go untested beside the members' snapshots."""
+    from etcdpilot.backups.verification import NoBackup
+
+    async with AsyncExitStack() as stack:
+        try:
+            snapshot = await stack.enter_async_context(finder.snapshot("latest", in_store=True))
+        except NoBackup:
+            snapshot = await stack.enter_async_context(finder.snapshot("latest"))
+        yield snapshot
 
 
 async def run_drill(

@@ -1,8 +1,11 @@
 """`backup list`: lists the backups of a cluster."""
 
+from __future__ import annotations
+
 import asyncio
+from collections.abc import Awaitable
 from contextlib import nullcontext, suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -23,6 +26,10 @@ from etcdpilot.console.selecting.cluster_selection import NoClusterFile
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting.options import TOOLS_IMAGE
 
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.member_snapshots import MemberSnapshots
+    from etcdpilot.workflows.context.inventory import Inventory
+
 FOLDER = click.Path(file_okay=False, resolve_path=True)
 
 
@@ -36,7 +43,7 @@ FOLDER = click.Path(file_okay=False, resolve_path=True)
     "--kept-copies/--no-kept-copies",
     "only_kept",
     default=None,
-    help="List only the kept copies, or leave them out and ask no host.",
+    help="List only the kept copies, or only the store, and ask no host.",
 )
 @click.option("--data-dir", type=FOLDER, help="List the kept copies of this data directory.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
@@ -50,15 +57,16 @@ def list_(
     wal_dir: str | None,
     tools_image: str,
 ) -> None:
-    """List the cluster's backups from old to new, the recorded periods, and the kept copies.
+    """List the cluster's backups from old to new, the recorded periods, the snapshots on the
+    members' hosts, and the kept copies.
 
     The list also includes the backups in the state directory. Commands such as `upgrade` save a
     snapshot there before they change the cluster. Backups that you took before you set
     `backup.store` in the cluster file are there too.
 
     Kept copies are old data that etcdpilot has set aside, or that somebody has renamed or copied
-    beside a data directory. Commands take their names in place of a backup. Without a cluster
-    file, only they are listed. With --store, only that store is.
+    beside a data directory. Commands take their names in place of a backup. With --host, only
+    what is on the hosts is listed, which needs no state. With --store, only that store is.
     """
     if wal_dir and not data_dir:
         raise click.UsageError("--wal-dir needs --data-dir.")
@@ -70,17 +78,36 @@ def list_(
     if where is not None:
         document = list_store(call, where, url)
     if only_kept is not False and (is_about_members or not url):
-        from etcdpilot.console.recovery import kept_copies
+        from etcdpilot.console.recovery import kept_copies, member_snapshots
+        from etcdpilot.model.reports.member_snapshots import MemberSnapshots
 
         kept = kept_copies.without_hosts(where.chosen) if where and not is_about_members else None
-        kept = kept or asyncio.run(
-            kept_copies.selected_copies(call, data_dir, wal_dir, tools_image)
-        )
-        document |= kept_copies.kept_document(kept)
-        if not call.wants_json and (kept.copies or kept.unexamined or where is None):
-            say(("\n" if where else "") + kept_copies.kept_text(kept))
+        snapshots = MemberSnapshots()
+        if kept is None:
+            if not data_dir:
+                call.choose_cluster()  # so that an error of the selection is reported once
+            listing = kept_copies.selected_copies(call, data_dir, wal_dir, tools_image)
+            if only_kept or data_dir:
+                kept = asyncio.run(listing)
+            else:
+                kept, snapshots = asyncio.run(with_snapshots(listing, call))
+        document |= member_snapshots.snapshots_document(snapshots) | kept_copies.kept_document(kept)
+        texts = [member_snapshots.snapshots_text(snapshots)]
+        if kept.copies or kept.unexamined or where is None:
+            texts.append(kept_copies.kept_text(kept))
+        if any(texts) and not call.wants_json:
+            say(("\n" if where else "") + "\n\n".join(filter(None, texts)))
     if call.wants_json:
         click.echo(documents.dump(document))
+
+
+async def with_snapshots(
+    listing_kept: Awaitable[Inventory], call: Invocation
+) -> tuple[Inventory, MemberSnapshots]:
+    """Search for both at the same time, so that a host which is off is awaited only once."""
+    from etcdpilot.console.recovery.member_snapshots import selected_snapshots
+
+    return await asyncio.gather(listing_kept, selected_snapshots(call))
 
 
 def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict[str, Any]:

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.reports.member_snapshots import MemberSnapshot
 
 
 store_option = partial(
@@ -201,9 +202,16 @@ def is_on_member(word: str) -> bool:
     return split_name(word) is not None and not Path(word).exists()
 
 
+def is_member_snapshot(word: str) -> bool:
+    """Tell whether this is the name of a snapshot that a member has saved on its host."""
+    from etcdpilot.model.reports.member_snapshots import is_snapshot_name
+
+    return is_snapshot_name(word) and not Path(word).exists()
+
+
 def is_path(word: str) -> bool:
-    """Whether a snapshot is named by its path, here or on a host, and not as in the store."""
-    if is_on_member(word):
+    """Whether this names a file or a directory, here or on a host, and no backup in the store."""
+    if is_on_member(word) or is_member_snapshot(word):
         return True
     path = Path(word)
     is_file_name = path.exists() or (path.suffix in (".db", ".age") and "/" not in word)
@@ -238,6 +246,10 @@ class Finder:
         store = store_of(chosen.wanted, chosen.state, self.url)
         return BackupLocation(store, chosen.wanted.name, chosen)
 
+    @property
+    def call(self) -> Invocation:
+        return Invocation(self.file, self.state, self.external)
+
     def keyring(self) -> Keyring:
         """That of the cluster. A file can also be read where there is no cluster file."""
         from etcdpilot.backups.keyring import Keyring
@@ -254,18 +266,45 @@ class Finder:
         """Fetch a kept copy into a temporary data directory."""
         from etcdpilot.console.recovery.kept_copies import selected_copy
 
-        call = Invocation(self.file, self.state, self.external)
-        return selected_copy(call, name, self.data_dir, self.wal_dir, self.tools_image)
+        return selected_copy(self.call, name, self.data_dir, self.wal_dir, self.tools_image)
+
+    async def latest_on_members(self, restore: Command | None = None) -> MemberSnapshot | None:
+        """Return the member's snapshot that `latest` means, or None if it is in the store.
+
+        With --store, only that store counts. `restore` is given if that is the user's command.
+        """
+        from etcdpilot.console.recovery.member_snapshots import latest_on_members
+        from etcdpilot.workflows.context.recorded_changes import chains_in
+
+        if self.url is not None or self.data_dir:
+            return None
+        try:
+            where = self.where
+        except NoClusterFile:
+            return await latest_on_members(self.call, None, restore)
+        chains = chains_in(where.store, where.cluster, where.chosen.state)
+        return await latest_on_members(self.call, chains, restore)
 
     @asynccontextmanager
-    async def snapshot(self, word: str, *, quiet: bool = False) -> AsyncIterator[BackupInput]:
-        """As a plain file. Unless `quiet`, says on standard error how that was made."""
+    async def snapshot(
+        self, word: str, *, quiet: bool = False, in_store: bool = False
+    ) -> AsyncIterator[BackupInput]:
+        """As a plain file. Unless `quiet`, says on standard error how that was made.
+
+        With `in_store`, `latest` means none of the members' own snapshots.
+        """
         from etcdpilot.backups.plain_snapshot import WAL_APPLIED, readable
         from etcdpilot.backups.verification import snapshot_at, snapshot_named
+        from etcdpilot.console.recovery.member_snapshots import latest_text, selected_snapshot
 
+        if word == "latest" and not in_store and (newest := await self.latest_on_members()):
+            click.echo(latest_text(newest), err=True)
+            word = newest.name
         async with AsyncExitStack() as stack:
             if opened := opened_by_undo(word):
                 found = opened
+            elif is_member_snapshot(word):
+                found = await stack.enter_async_context(selected_snapshot(self.call, word))
             elif is_on_member(word):
                 data = await stack.enter_async_context(self.kept_data(word))
                 found = await stack.enter_async_context(readable(data))
@@ -313,7 +352,9 @@ def opened_snapshot(snapshot: BackupInput) -> Iterator[BoltFile]:
     except Corrupt as error:
         remedy = Remedy(
             "To see everything that is wrong with it, run:",
-            Command("backup verify {}", name, selects=not is_path(name)),
+            Command(
+                "backup verify {}", name, selects=is_member_snapshot(name) or not is_path(name)
+            ),
         )
         raise Refused(
             f"{name} is not a snapshot of etcd, or it is damaged.",

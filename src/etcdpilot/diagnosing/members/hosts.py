@@ -120,20 +120,6 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
-def failed_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Report each host on which the last run of the member's own backup unit has failed."""
-    for name, host in observed_hosts(evidence).items():
-        if host.failed_backup:
-            yield Finding.error(
-                "BAK-004",
-                name,
-                "The last backup that the member took on its host failed.",
-                "This host has only older backups.",
-                "On the host, this shows the reason: "
-                + Command.shell("journalctl -u {}", host.failed_backup),
-            )
-
-
 def unused_package(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn of a package that looks safe to purge, because the member runs another etcd."""
     scripts = [f"/var/lib/dpkg/info/etcd-server.{each}" for each in ("prerm", "postrm")]
@@ -209,7 +195,6 @@ RULES = (
     full_disk,
     crash_loops,
     not_enabled,
-    failed_backup,
     unused_package,
     unknown_options,
     changed_program,

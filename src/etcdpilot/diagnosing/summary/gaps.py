@@ -12,6 +12,7 @@ from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashResult
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.member_snapshots import Checksum
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -49,6 +50,7 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     yield from event_gaps(evidence)
     yield from evidence.unseen_certificates
     yield from backup_gaps(evidence)
+    yield from snapshot_gaps(evidence)
     yield from with_pod_gaps(host_gaps(evidence), evidence)
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
@@ -64,6 +66,21 @@ def backup_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     if backups.newest_hash.result is HashResult.UNREAD:
         command = reading_command(backups.newest, evidence.wanted)
         yield f"the file of the newest backup: {backups.newest_hash.why}; " + command
+
+
+def snapshot_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
+    """Name the snapshots that were not listed or not hashed. A silent host has its own line."""
+    found = evidence.snapshots
+    if found is None:
+        return
+    silent = {host.name for host in evidence.hosts if isinstance(host.observed, Unknown)}
+    for folder in found.unread:
+        if folder.member not in silent:
+            yield f"the snapshots in {folder.place}: {folder.unread}"
+    if found.best and found.best.checksum is Checksum.NOT_CHECKED:
+        yield "the SHA-256 of the members' snapshots, which are large; " + Command("doctor --deep")
+    if evidence.desired is None:
+        yield "whether any copy of the data is off the members' hosts: only the state knows that"
 
 
 def reading_command(backup: LastBackup, wanted: ClusterSpec | None) -> Command:

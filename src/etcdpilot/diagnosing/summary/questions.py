@@ -11,6 +11,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standings_of_voters,
 )
 from etcdpilot.diagnosing.database.data import active_alarms, digests_in
+from etcdpilot.diagnosing.database.member_snapshots import age_of, is_overdue
 from etcdpilot.diagnosing.database.past_data import data_answer
 from etcdpilot.diagnosing.summary.reach_answers import clients_answer, restart_answer
 from etcdpilot.model.code_names import (
@@ -22,11 +23,14 @@ from etcdpilot.model.code_names import (
     DIFFERENT_DATA,
     DIFFERENT_REVISIONS,
     FAILED_WRITE,
+    HOST_BACKUP_FAILED,
     KEYS_DELETED,
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
     NO_RECENT_BACKUP,
+    NO_USABLE_SNAPSHOT,
     PEER_CALLS_FAIL,
+    SNAPSHOT_SKIPPED,
     SPLIT_BRAIN,
 )
 from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
@@ -34,10 +38,11 @@ from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, against
+from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Reply, against
+from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshot, Origin
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import described
-from etcdpilot.model.units import roughly
+from etcdpilot.model.units import roughly, size
 from etcdpilot.model.unreachable import NoAnswer
 
 OF_DIFFERENT_DATA = (DIFFERENT_CLUSTERS, SPLIT_BRAIN, DIFFERENT_DATA, DIFFERENT_REVISIONS)
@@ -183,7 +188,49 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.no("the last test of its backups has failed", failed_drills)
     if deletions := [finding for finding in findings if finding.rule == KEYS_DELETED]:
         return HealthAnswer.no("the deleted keys only from an older backup", deletions)
-    return backups_answer(evidence, findings)
+    by_store = backups_answer(evidence, findings)
+    if by_store.reply is Reply.YES:
+        return by_store
+    return snapshots_answer(evidence, findings) or by_store
+
+
+def snapshots_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer | None:
+    """Answer by the members' own snapshots. Return None if a store has more, or they take none."""
+    found, backups = evidence.snapshots, evidence.desired.backups if evidence.desired else None
+    if found is None:
+        return None
+    stored = backups.newest if backups and not backups.predates_restore else None
+    best = found.best
+    if stored is not None and stored.revision > ((best.revision or 0) if best else 0):
+        return None
+    rules = (NO_RECENT_BACKUP, HOST_BACKUP_FAILED, SNAPSHOT_SKIPPED, NO_USABLE_SNAPSHOT)
+    causes = [finding for finding in findings if finding.rule in rules]
+    if best is not None:
+        return answer_by_snapshot(best, evidence, causes)
+    if not any(each.every for each in found.folders) or (backups and backups.newest):
+        return None
+    if found.unread or any(found.origin(each) is Origin.UNKNOWN for each in found.by_time):
+        return HealthAnswer.not_checked("not all of the members' snapshots could be read")
+    if any(each.is_damaged for each in found.by_time):
+        return HealthAnswer.not_checked("the members' newest snapshots are damaged")
+    if backups is None:
+        return HealthAnswer.not_checked("the members have no snapshot with its keys yet")
+    return HealthAnswer.no("no backup or snapshot has its keys yet", causes)
+
+
+def answer_by_snapshot(
+    best: MemberSnapshot, evidence: ClusterEvidence, causes: Sequence[Finding]
+) -> HealthAnswer:
+    """Answer by the newest snapshot of the present cluster that is not known to be damaged."""
+    age = roughly(age_of(best, evidence))
+    if is_overdue(best, evidence):
+        if evidence.desired is None:
+            return HealthAnswer.not_checked(f"the members' newest snapshot is {age} old")
+        return HealthAnswer.no(f"only from a snapshot that is {age} old", causes)
+    facts = f"the members' snapshot {best.name} is {age} old, at revision {best.revision}"
+    if best.checksum is Checksum.MATCHES:
+        return HealthAnswer.yes(f"{facts}; its SHA-256 matches")
+    return HealthAnswer.not_checked(f"{facts}, but it was not hashed: it has {size(best.size)}")
 
 
 def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
@@ -199,7 +246,7 @@ def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     newest = backups.newest
     if newest is None or backups.age is None:
         if backups.on_members:
-            return HealthAnswer.not_checked("the members' own backups were never collected")
+            return HealthAnswer.not_checked("the members' own snapshots were not read")
         if backups.wanted_every is None:
             return HealthAnswer.not_checked("etcdpilot has taken no backup, and knows of no other")
         return no("no verified backup is known here", NO_RECENT_BACKUP)

@@ -19,8 +19,7 @@ from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.observing.starts.data_files import data_at
 from etcdpilot.observing.starts.kept_layout import time_in_name
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.copy_sites import claim_site
-from etcdpilot.workflows.context.kept_copies import impatient_shell
+from etcdpilot.workflows.context.copy_sites import claim_site, impatient_shell
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import chains_without_state, survey_stores
 

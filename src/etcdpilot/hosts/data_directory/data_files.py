@@ -59,10 +59,10 @@ sync -f . 2>/dev/null || sync
 echo "$name"
 """
 
-# $1 a directory, $2 the end of the names. Prints the same as LIST.
+# $1 a directory. Prints the same as LIST.
 SNAPSHOTS = r"""
 [ ! -d "$1" ] || [ -r "$1" ] || { echo "$1: Permission denied" >&2; exit 1; }
-for file in "$1"/*"$2"; do
+for file in "$1"/*; do
     [ ! -f "$file" ] || [ -L "$file" ] || printf 'size\0%s\0path\0%s\0' "$(stat -c %s -- "$file")" "$file"
 done
 """

@@ -439,7 +439,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The last verified backup is more than twice as old as `backup.schedule` in the cluster file allows.",
         "What was written after the last one cannot be restored.",
         "Take one with `etcdpilot backup save`, and check why the schedule does not run. Snapshots that members take "
-        "of themselves count only after `etcdpilot backup collect` has verified them.",
+        "of themselves count only if the cluster file names no store.",
     ),
     "BAK-003": Explanation(
         "A backup schedule is not installed",
@@ -459,6 +459,26 @@ DIAGNOSES: dict[str, Explanation] = {
         + " first. "
         + Command.shell("systemctl start etcd-backup")
         + " on the host tries again.",
+    ),
+    "BAK-032": Explanation(
+        "No copy of the data is off the members' hosts",
+        "Nothing takes backups to a store, and none was saved from this machine in the last 7 days.",
+        "The members' own snapshots undo a mistake, but they are lost together with the hosts.",
+        "Run `etcdpilot upkeep install --store URL --recovery-key FILE`. If you can afford to lose the data, or "
+        "something else copies it, run `etcdpilot upkeep run --only doctor`, and `etcdpilot upkeep accept BAK-032`.",
+    ),
+    "BAK-033": Explanation(
+        "A member has skipped its snapshot",
+        "The snapshot would have taken disk space that etcd or a restore needs.",
+        "This host has only older snapshots. If it happens on all hosts, recent changes are in none.",
+        "Free some space on that disk, or name a larger one in `backup.on-members.directory`.",
+    ),
+    "BAK-034": Explanation(
+        "A member's newest snapshot is damaged or old",
+        "Its SHA-256 has changed since it was saved, or it is more than twice as old as the schedule allows.",
+        "Only another member's snapshot or an older one can be restored.",
+        Command.shell("systemctl start etcd-backup")
+        + " on the host takes a new one. After damage, check the disk.",
     ),
     **STORE_CODES,
     **TIMER_FINDINGS,

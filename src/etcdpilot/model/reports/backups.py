@@ -65,6 +65,7 @@ class Backups:
     newest_hash: HashCheck | None = None  # only `doctor` reads the stored file
     predates_restore: bool = False  # the newest is from before the last restore or recovery
     may_be_fork: bool = False  # the cluster from which this one was restored may still run
+    stay_on_hosts: bool = False  # nothing is set up that takes backups off the members' hosts
 
     @property
     def is_newest_present(self) -> bool | None:

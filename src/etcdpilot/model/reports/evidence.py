@@ -37,6 +37,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
     from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
     from etcdpilot.model.reports.member_blocks import MemberBlock
+    from etcdpilot.model.reports.member_snapshots import MemberSnapshots
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
     from etcdpilot.model.reports.past_data import PastData
@@ -381,6 +382,7 @@ class ClusterEvidence:
     edited_starts: tuple[EditedStart, ...] = ()
     fillers: tuple[tuple[str, DiskFillers], ...] = ()  # by member, if its disk was searched
     asked_at: datetime | None = None  # when the first question went to the members
+    snapshots: MemberSnapshots | None = None  # the newest on each host, if they were searched for
 
     @property
     def manager(self) -> Manager:

@@ -8,6 +8,18 @@ from etcdpilot.model.state.installed import InstalledMember
 
 
 @dataclass(frozen=True, slots=True)
+class SnapshotTimer:
+    """Holds the settings in the units with which a member takes snapshots of itself."""
+
+    directory: str
+    keep: str  # as the script takes it: COUNT, or COUNT/SECONDS/MONTHS
+    schedule: str  # empty if somebody has changed its times
+    is_enabled: bool
+    certificate: str = ""  # with which it logs in
+    key: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class AdoptedCluster:
     """What the cluster file is written from. `ca_key`: its path, or empty. `api_servers`: members
     beside which the kubelet runs a kube-apiserver."""
@@ -29,3 +41,4 @@ class AdoptedCluster:
     certificate_names: Mapping[str, Sequence[str]] = field(default_factory=dict)  # SANs by member
     common_name: str = ""  # of all members' certificates
     unit_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # by member
+    timer: SnapshotTimer | None = None  # if etcdpilot has let its members take snapshots

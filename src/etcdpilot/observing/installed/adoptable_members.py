@@ -21,6 +21,7 @@ from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.model.state.found import SnapshotTimer
 from etcdpilot.model.state.installed import (
     FileRole,
     InstalledMember,
@@ -33,6 +34,7 @@ from etcdpilot.observing.installed.etcd_processes import is_etcd, options_of_pro
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.launches import ENGINES
 from etcdpilot.observing.installed.machine_files import user_name
+from etcdpilot.observing.installed.snapshot_timer import read_timer
 from etcdpilot.observing.installed.unmanaged import of_process
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.pki.certificate_parser import chain
@@ -73,6 +75,11 @@ async def members_on(host: SshHost, login: HostArgument) -> tuple[InstalledMembe
     """Return them with absolute paths. ValueError for options that cannot be read."""
     members = await read_from(host, MENTIONS.pattern, members_in_force)
     return tuple(for_adoption(each, login) for each in members)
+
+
+async def timer_on(host: SshHost, member: InstalledMember) -> SnapshotTimer | None:
+    """Read the timer of a member that was found on this host."""
+    return await read_from(host, "", partial(read_timer, member))
 
 
 def members_in_force(machine: MachineAccess) -> Sequence[InstalledMember]:

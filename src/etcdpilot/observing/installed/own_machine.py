@@ -32,6 +32,8 @@ CA_OPTIONS = ("trusted-ca-file", "peer-trusted-ca-file")
 CLIENT_PAIRS = (
     ("healthcheck-client.crt", "healthcheck-client.key"),
     ("../apiserver-etcd-client.crt", "../apiserver-etcd-client.key"),
+    ("snapshots.crt", "snapshots.key"),  # of etcd's user root, for the member's timer
+    ("snapshots.pem", "snapshots-key.pem"),
     ("client.crt", "client.key"),
     ("client.pem", "client-key.pem"),
     ("root.crt", "root.key"),

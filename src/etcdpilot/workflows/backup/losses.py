@@ -1,6 +1,6 @@
 """Describes what a restore, a recovery or a rebuild would lose, for its question."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -21,6 +21,7 @@ from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
 from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.model.reports.member_snapshots import time_in
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
@@ -32,7 +33,6 @@ from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import sites_of
-from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.loss_survey import LossSurvey, as_row
 from etcdpilot.workflows.context.stored_copies import (
     RECORDED,
@@ -120,6 +120,8 @@ def copy_of_source(source: RestoreSource, manifest: Manifest | None) -> DataCopy
     copy = replace(copy, reference=source.path if is_of_recovery else source.name)
     if manifest is not None:
         return replace(copy, time=manifest.taken_at, keys=manifest.keys)
+    if taken_at := time_in(source.name):
+        return replace(copy, time=taken_at)
     with suppress(OSError):
         written = datetime.fromtimestamp(Path(source.name).stat().st_mtime, UTC)
         return replace(copy, time=written, note="age of the file")
@@ -175,7 +177,12 @@ def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
     end = newest.recorded
     if end and newest.recording_is_newer and end.last != used.revision:
         candidates.append(replace(recording("", end.last), time=end.until))
-    copies = {copy.name: copy for copy in loss.copies}
+    return with_newer_copies(loss, candidates)
+
+
+def with_newer_copies(loss: LossReport, candidates: Iterable[DataCopy]) -> LossReport:
+    """Add those of these copies that have a later date or a higher revision than the source."""
+    used, copies = loss.copy(loss.used), {copy.name: copy for copy in loss.copies}
     for row in map(as_row, candidates):
         if note := why_newer(row, used):
             copies.setdefault(row.name, replace(row, note=note))
@@ -331,7 +338,7 @@ async def loss_by_recovery(
     survey = await start_survey(context, inputs)
     if collector is None:
         await survey.add_stopped(list(survey.causes))
-        stored = await stored_copies(context, (), STORE_SECONDS)
+        stored = await stored_copies(context, inputs.observed.reachable, STORE_SECONDS)
         survey.add_stored(stored, inputs.recorded.cluster_id)
     else:
         await add_survivors(survey, collector)
@@ -364,14 +371,11 @@ def require_named_source(loss: LossReport, to_backup: Remedy) -> None:
     raise refusal.with_facts(topic=Topic.DATA_LOSS.value).with_loss(replace(loss, advises=False))
 
 
-def way_to_restore(name: str, stored: Inventory, lost: Collection[str]) -> Remedy:
-    """Return the commands that restore this stored copy. A member's own must be collected first."""
+def way_to_restore(name: str, lost: Collection[str]) -> Remedy:
+    """Return the command that restores this stored copy."""
     if name == RECORDED:
         return Remedy(Command("restore --at latest").option("--lost", *lost))
-    restore = restore_command_for(lost)
-    if name in stored.in_stores or Path(name).exists():
-        return Remedy(restore(name))
-    return Remedy(Command("backup collect"), restore("latest"))
+    return Remedy(restore_command_for(lost)(name))
 
 
 def offering_kept_copies(error: EtcdpilotError, loss: LossReport) -> EtcdpilotError:

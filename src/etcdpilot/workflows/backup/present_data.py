@@ -14,8 +14,8 @@ from etcdpilot.observing.keys.key_counts import REQUEST_SECONDS, Side
 from etcdpilot.observing.keys.snapshot_comparison import OWN
 from etcdpilot.observing.starts.kept_copies import DataOwner, described, layout_at
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.copy_sites import CopySite
-from etcdpilot.workflows.context.kept_copies import impatient_shell, opened_at
+from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell
+from etcdpilot.workflows.context.kept_copies import opened_at
 
 
 class PresentSide(NamedTuple):

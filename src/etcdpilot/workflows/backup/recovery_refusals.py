@@ -79,7 +79,7 @@ def require_named_backup(
     if is_by_option and collector.loss and chosen and not chosen.copy.kind.has_log:
         is_named = collector.base is not None and collector.base.name == chosen.name
         if not is_named:
-            to_backup = way_to_restore(chosen.name, collector.stored, options.lost)
+            to_backup = way_to_restore(chosen.name, options.lost)
             require_named_source(collector.loss, to_backup)
 
 
@@ -117,7 +117,7 @@ def advice_against_loss(
         remedy = Remedy(remedy, *dict.fromkeys(collector.stored.remedies))
     for doubt in decision.doubts:
         if doubt.kind is LossKind.CONFLICT and doubt.copy in collector.stored.copies:
-            restoring = way_to_restore(doubt.copy, collector.stored, options.lost)
+            restoring = way_to_restore(doubt.copy, options.lost)
             remedy = Remedy(remedy, f"To go on with only the data in {doubt.copy}:", restoring)
     return remedy
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -21,6 +22,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.model.reports.member_snapshots import is_snapshot_name
 from etcdpilot.model.reports.way_back import WayBack, by_restore, sides_to_go_back_to
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
@@ -44,11 +46,13 @@ from etcdpilot.state.restores import (
 )
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.backup.latest_on_members import LatestSearch
 from etcdpilot.workflows.backup.losses import (
     loss_by_restore,
     require_named_source,
     way_to_restore,
     with_newer_backups,
+    with_newer_copies,
 )
 from etcdpilot.workflows.backup.restore_checks import (
     RESTORE,
@@ -68,6 +72,8 @@ from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
+from etcdpilot.workflows.context.inventory import Inventory
+from etcdpilot.workflows.context.member_snapshots import own_places
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.stored_copies import LISTING_SECONDS, RECORDED, stored_copies
 
@@ -133,6 +139,9 @@ class SnapshotRestore:
         if self.loss is None and (members_with_former_data(inputs) or not is_switched):
             manifest = self.snapshot.terms.manifest if self.snapshot else None
             self.loss = await loss_by_restore(context, inputs, self.restore, manifest)
+            on_hosts = await own_places(context, inputs.observed.reachable).search(only_newest=True)
+            if on_hosts.best and (on_hosts.best.revision or 0) > self.restore.source.revision:
+                self.loss = with_newer_copies(self.loss, [on_hosts.best.as_copy()])
         plan = replace(plan, loss=self.loss)
         plan = unless_opened(plan, self.restore, context, is_allowed=self.options.without_auth)
         if is_switched or self.snapshot is None or plan.refusals:
@@ -159,6 +168,7 @@ class SnapshotRestore:
         again = again.option("--lost", *self.options.lost)
         # If it is not from the store, a dead one must not prolong the outage.
         is_file = Path(snapshot.name).exists() or split_name(snapshot.name) is not None
+        is_file |= is_snapshot_name(snapshot.name)
         seconds = STORE_SECONDS if is_file else LISTING_SECONDS
         try:
             async with store_deadline(seconds, waits=not is_file):
@@ -253,28 +263,39 @@ class BestBackupRestore(SnapshotRestore):
         If the cluster has never formed, or no such copy can be opened, fetch the backup `latest`. A
         copy from the backup stores is refused unless it is clearly their newest data.
         """
-        wanted, root = context.wanted, context.state.root
         hosts = (await restore_plans.observe_cluster(context)).observed.reachable
         stored = await stored_copies(context, hosts, waits=True)
-        self.notes = tuple(f"Not used: {name}. {why}" for name, why in stored.unexamined.items())
         ranked = stored.ranked(context.identity.cluster_id) if context.identity.formed else []
-        best = next((copy.name for copy in ranked if copy.name in stored.openers), "")
-        if best:
-            opening = stored.openers[best]()
+        for name in (copy.name for copy in ranked if copy.name in stored.openers):
+            if not is_snapshot_name(name):
+                return await self.open_copy(context, stored, name)
+            with stored.examining(name):  # the other members have about the same
+                return await self.open_copy(context, stored, name)
+        return await self.open_copy(context, stored, "", hosts)
+
+    async def open_copy(
+        self, context: ClusterContext, stored: Inventory, name: str, hosts: Iterable[str] = ()
+    ) -> SnapshotFile:
+        """Fetch the stored copy of this name, or without a name the backup `latest`.
+
+        If that does not exist, the error offers the former snapshots on these `hosts`.
+        """
+        wanted, root = context.wanted, context.state.root
+        again = RESTORE.option("--lost", *self.options.lost)
+        if not name or name in (RECORDED, *stored.in_stores):
+            chains = chains_in(store_of(wanted, root), wanted.name, root)
+            await LatestSearch(own_places(context, hosts), chains, restore=again).on_members()
+            await require_newest(chains, root, is_recorded=name == RECORDED, restore=again)
+        if name:
+            opening = stored.openers[name]()
         else:
             opening = snapshot_named("latest", store_of(wanted, root), wanted.name)
-        if not best or best in (RECORDED, *stored.in_stores):
-            await require_newest(
-                chains_in(store_of(wanted, root), wanted.name, root),
-                root,
-                is_recorded=best == RECORDED,
-                restore=RESTORE.option("--lost", *self.options.lost),
-            )
         file = await self.files.enter_async_context(opening)
+        self.notes = tuple(f"Not used: {place}. {why}" for place, why in stored.unexamined.items())
         self.notes += tuple(note.removeprefix("! ") for note in file.notes)
-        self.by_name = way_to_restore(best or file.name, stored, self.options.lost)
+        self.by_name = way_to_restore(name or file.name, self.options.lost)
         terms = terms_for(root, file.manifest)
-        return SnapshotFile.of(replace(file, name=best or file.name), terms)
+        return SnapshotFile.of(replace(file, name=name or file.name), terms)
 
     async def require_no_better_member(
         self, context: ClusterContext, source: RestoreSource

@@ -50,7 +50,7 @@ async def require_newest(
     """
     target = StateFolder(root)
     stored, own_chains = await chains.own()
-    newest, attribution = NewestData.of(stored, own_chains), stored.attribution
+    newest = NewestData.of(stored, own_chains)
     if not stored.manifests or (is_recorded and not newest.recorded):
         return newest  # opening it says what is missing
     if repeats_interrupted(target, stored, is_recorded=is_recorded):
@@ -58,10 +58,7 @@ async def require_newest(
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
     for warning in missing_data_warnings(newest, own_chains):
         tell(warning)
-    require_own(stored)
-    attribution.require_newest_timeline(stored.manifests, again, later=bool(successors(stored)))
-    attribution.require_one_history([*attribution.heads, *attribution.rivals], again)
-    check_predecessor(stored, again, tell)
+    require_one_lineage(stored, again, tell)
     require_consistent_dates(newest, restore)
     require_not_undone(target, newest, restore)
     if is_recorded and newest.snapshot_is_newer:
@@ -74,6 +71,17 @@ async def require_newest(
         readable = restore_choices(replace(newest, is_at_end=False), restore)
         raise unclear_latest(what, Remedy("To go on without it, name one of these.", readable))
     return newest
+
+
+def require_one_lineage(
+    stored: StoredBackups, again: Command, tell: Callable[[Advice], None]
+) -> None:
+    """Raise UnclearLineage if the user may mean another cluster or history that the store has."""
+    attribution = stored.attribution
+    require_own(stored)
+    attribution.require_newest_timeline(stored.manifests, again, later=bool(successors(stored)))
+    attribution.require_one_history([*attribution.heads, *attribution.rivals], again)
+    check_predecessor(stored, again, tell)
 
 
 def missing_data_warnings(newest: NewestData, own_chains: Sequence[Chain]) -> Iterator[str]:

@@ -337,7 +337,8 @@ async def with_backups_compared(
     """
     from etcdpilot.workflows.context.stored_copies import stored_copies
 
-    stored = await stored_copies(context, (), STORE_SECONDS)
+    hosts = {each.name for each in copies if each.revision} & context.wanted.names
+    stored = await stored_copies(context, hosts, STORE_SECONDS)
     newer = checks.newer_than_quorum(stored.ranked(context.identity.cluster_id), copies)
     if newer is None:
         gaps = stored.unexamined.items()

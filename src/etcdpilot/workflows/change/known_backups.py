@@ -16,12 +16,30 @@ from etcdpilot.state.records import (
     RECORDING,
     REHEARSAL,
 )
-from etcdpilot.state.schedules import expects_backups, missing_schedules, only_members_back_up
+from etcdpilot.state.schedules import (
+    expects_backups,
+    has_timer,
+    missing_schedules,
+    only_members_back_up,
+)
 
 if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 NEVER_COPIED = "No backup was copied to it from this machine yet."
+
+
+def stay_on_hosts(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Tell whether nothing is set up that takes backups off the hosts of the members.
+
+    That is not known of a cluster that somebody else has built, unless it relies on our snapshots.
+    """
+    if wanted.backup is not None and expects_backups(wanted, state):
+        has_store = bool(wanted.backup.store or wanted.backup.copy or wanted.backup.stream)
+        return only_members_back_up(wanted, state) and not has_store
+    return wanted.has_snapshots_by_default and not has_timer(state)
 
 
 def known_backups(context: ClusterContext) -> Backups:
@@ -34,8 +52,10 @@ def known_backups(context: ClusterContext) -> Backups:
     missing = tuple(missing_schedules(context.wanted, context.state))
     damage = tuple(context.state.read(DAMAGED_COPIES).items())
     is_outdated = predates_restore(context.state)
-    if backup is None or not expects_backups(context.wanted, context.state):
-        return Backups(newest, age, None, missing, damage=damage, predates_restore=is_outdated)
+    on_hosts = stay_on_hosts(context.wanted, context.state)
+    if backup is None or on_hosts or not expects_backups(context.wanted, context.state):
+        known = Backups(newest, age, None, missing, damage=damage, predates_restore=is_outdated)
+        return replace(known, stay_on_hosts=on_hosts)
     on_members = only_members_back_up(context.wanted, context.state)
     every = interval_of(backup.on_members.schedule if on_members else backup.schedule)
     copy = None

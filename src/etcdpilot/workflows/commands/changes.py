@@ -270,14 +270,13 @@ async def restore(
     keep_revisions: bool = False,
     cancel: bool = False,
 ) -> AsyncIterator[Change]:
-    """Yield the restore of a backup in the store, or without one, the rest of an interrupted one.
+    """Yield the restore of a backup or a member's snapshot, or else the rest of an interrupted one.
 
     Files, moments and other stores are known only to the command line.
     """
-    from etcdpilot.backups.verification import snapshot_named
     from etcdpilot.workflows.backup.cancel_restore import cancelling
+    from etcdpilot.workflows.backup.latest_on_members import opened_for_restore
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
-    from etcdpilot.workflows.backup.restore_checks import require_newest
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.context.backup_stores import store_of
     from etcdpilot.workflows.context.recorded_changes import chains_in
@@ -287,10 +286,8 @@ async def restore(
         yield cancelling(cluster.state) if cancel else restoring(cluster.state, None, options)
         return
     store = store_of(cluster.wanted, cluster.state)
-    if backup == "latest":
-        chains = chains_in(store, cluster.wanted.name, cluster.state)
-        await require_newest(chains, cluster.state)
-    async with snapshot_named(backup, store, cluster.wanted.name) as source:
+    chains = chains_in(store, cluster.wanted.name, cluster.state)
+    async with opened_for_restore(cluster, backup, chains) as source:
         terms = terms_for(cluster.state, source.manifest)
         snapshot = SnapshotFile(source.path, source.name, terms, fetched=source.is_temporary)
         yield restoring(cluster.state, snapshot, options)

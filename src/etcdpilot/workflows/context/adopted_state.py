@@ -24,7 +24,7 @@ from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.pem import mentions_key, periods, private_key
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import SpecEdit
-from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostArgument
@@ -34,7 +34,12 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.observing.generations import read_generations
-from etcdpilot.observing.installed.adoptable_members import content_of, members_on, with_authority
+from etcdpilot.observing.installed.adoptable_members import (
+    content_of,
+    members_on,
+    timer_on,
+    with_authority,
+)
 from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.pki.authority import issue, load_authority
@@ -264,13 +269,19 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
 
 async def trust_of(host: SshHost, member: InstalledMember) -> TlsCredentials:
     """The authorities of the cluster, and the certificate of a member, which etcd uses as a client
-    itself."""
+    itself. If its timer for snapshots has another one, that is taken: it is the one of root."""
 
     async def read(path: str, *, is_key: bool = False) -> bytes:
         return clean_pem(await content_of(host, path), f"{path} on {host.name}", is_key=is_key)
 
+    authority, timer = await read(member.authority), await timer_on(host, member)
+    if timer and timer.is_enabled and timer.certificate and timer.key:
+        with suppress(EtcdpilotError, OSError):  # without `auth`, the member's own is enough
+            return TlsCredentials(
+                authority, await read(timer.certificate), await read(timer.key, is_key=True)
+            )
     return TlsCredentials(
-        await read(member.authority),
+        authority,
         await read(member.options["cert-file"]),
         await read(member.options["key-file"], is_key=True),
     )

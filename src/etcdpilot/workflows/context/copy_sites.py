@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,6 +13,8 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+from etcdpilot.libs.prompts import timeout_after_questions
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import MemberLocation
@@ -75,6 +77,24 @@ class CopySite:
         names = (name, host, f"{name}@{host}", MemberRef(name, MemberRole.LEFT, host))
         may_have_moved = path.startswith(f"{self.place.data}/")  # with its claim
         return member in (*names, *map(retired, names)) and (claim == self.claim or may_have_moved)
+
+
+@asynccontextmanager
+async def impatient_shell(site: CopySite) -> AsyncIterator[RunScript]:
+    """Yield the shell of a site. Raise HostFailed as soon as it stays silent for too long."""
+    seconds = scaled(site.access.seconds)
+    try:
+        async with AsyncExitStack() as stack, timeout_after_questions(seconds) as restart:
+            run = await stack.enter_async_context(site.shell())
+
+            async def watched(doing: str, script: str, *arguments: str) -> bytes:
+                restart()
+                return await run(doing, script, *arguments)
+
+            yield watched
+    except TimeoutError:
+        what = site.access.silence
+        raise HostFailed(site.place.name, f"{what} within {seconds:.0f} s.") from None
 
 
 async def sites_of(context: ClusterContext, *, former: bool = True) -> list[CopySite]:

@@ -13,10 +13,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
 from etcdpilot.backups.verification import manifest_beside, snapshot_at
-from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
@@ -40,7 +38,7 @@ from etcdpilot.observing.starts.kept_layout import (
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
 from etcdpilot.workflows.context.backup_stores import keyring_of
-from etcdpilot.workflows.context.copy_sites import CopySite, sites_of
+from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell, sites_of
 from etcdpilot.workflows.context.inventory import Inventory
 
 if TYPE_CHECKING:
@@ -120,24 +118,6 @@ async def copies_of(site: CopySite) -> list[DataCopy]:
             copy = copy.kept_at(replace(copy.kept, path=site.path_of(files.path)))
             copies.append(as_claim(copy, site) if files.path == site.place.data else copy)
     return copies
-
-
-@asynccontextmanager
-async def impatient_shell(site: CopySite) -> AsyncIterator[RunScript]:
-    """Yield the shell of a site. Raise HostFailed as soon as it stays silent for too long."""
-    seconds = scaled(site.access.seconds)
-    try:
-        async with AsyncExitStack() as stack, timeout_after_questions(seconds) as restart:
-            run = await stack.enter_async_context(site.shell())
-
-            async def watched(doing: str, script: str, *arguments: str) -> bytes:
-                restart()
-                return await run(doing, script, *arguments)
-
-            yield watched
-    except TimeoutError:
-        what = site.access.silence
-        raise HostFailed(site.place.name, f"{what} within {seconds:.0f} s.") from None
 
 
 async def files_at_site(run: RunScript, site: CopySite) -> list[tuple[KeptFiles, DataOwner]]:

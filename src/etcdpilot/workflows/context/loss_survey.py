@@ -31,17 +31,17 @@ from etcdpilot.model.losses import (
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.kept_copies import kept_name, split_name
+from etcdpilot.model.reports.member_snapshots import ANOTHER_CLUSTER
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.observing.keys.key_counts import (
     QUESTION_SECONDS,
 )
 from etcdpilot.observing.starts.kept_copies import described, layout_at, owner_of
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.copy_sites import CopySite, impatient_shell
 from etcdpilot.workflows.context.inventory import Inventory, Opener
-from etcdpilot.workflows.context.kept_copies import copies_at, impatient_shell
+from etcdpilot.workflows.context.kept_copies import copies_at
 from etcdpilot.workflows.context.quick_copies import LARGEST_FETCHED, opened_quickly
-from etcdpilot.workflows.context.stored_copies import ANOTHER_CLUSTER
 
 MOST_OFFERS = 3
 COUNTING_SECONDS = 0.3  # to find out whether a snapshot without a manifest is empty

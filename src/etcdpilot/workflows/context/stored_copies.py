@@ -1,9 +1,12 @@
 """Lists the copies of a cluster's data that no member runs with: backups, recorded changes, and
-snapshot files. Each is described by its cluster ID and its revision, never by its name or date."""
+snapshots on hosts and in files.
+
+Each is described by its cluster ID and its revision, never by its name or date.
+"""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Iterable
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -14,28 +17,26 @@ from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readab
 from etcdpilot.backups.stream.moments import NotRecorded, locate
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import backups, manifest_beside, snapshot_at, snapshot_named
-from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.data_directory.data_files import SNAPSHOTS, download, listed_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.observing.starts.data_files import SnapshotHead, head_at, head_in
-from etcdpilot.rendering.schedule import on_members
+from etcdpilot.observing.starts.member_snapshots import cluster_id_of
 from etcdpilot.state.records import FORMER, RECORDING
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import keyring_of, store_of
 from etcdpilot.workflows.context.inventory import Inventory, Opener
+from etcdpilot.workflows.context.member_snapshots import add_member_snapshots, own_places
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
-ANOTHER_CLUSTER = "another"  # in place of a cluster ID
 RECORDED = "the recorded changes"
 LISTING_SECONDS = 120.0
 
@@ -56,9 +57,7 @@ def described_by(manifest: Manifest, name: str) -> DataCopy:
 
 def described_by_head(head: SnapshotHead, name: str, cluster_ids: Iterable[str]) -> DataCopy:
     """Describe a snapshot without a manifest. Its members show which of these IDs it has."""
-    fits = {each: is_of_cluster(head.tables, int(each, 16)) for each in cluster_ids}
-    other = ANOTHER_CLUSTER if fits and None not in fits.values() else ""
-    cluster_id = next((each for each in fits if fits[each]), other)
+    cluster_id = cluster_id_of(head, cluster_ids)
     return DataCopy(name, cluster_id, revision=head.revision, kind=CopyKind.BACKUP)
 
 
@@ -76,27 +75,17 @@ async def add_file(stored: Inventory, name: str, opener: Opener) -> None:
                 stored.add(described_by_head(head_in(database), name, stored.cluster_ids), opener)
 
 
-async def add_folder(
-    stored: Inventory,
-    run: RunScript,
-    folder: str,
-    host: str,
-    suffix: str = "",
-    known: Collection[tuple[int, int]] = (),
-) -> None:
-    """Read a few pages of each snapshot there. A compressed one has to be fetched.
-
-    One is left out if a store has its size and revision, which are `known`.
-    """
+async def add_folder(stored: Inventory, run: RunScript, folder: str, host: str) -> None:
+    """Read a few pages of each snapshot there. A compressed one has to be fetched."""
     on_host = f" on {host}" if host else ""
     with stored.examining(folder + on_host):
-        files = listed_files(await run("listing snapshots", SNAPSHOTS, folder, suffix))
+        files = listed_files(await run("listing snapshots", SNAPSHOTS, folder))
         stored.places += [folder + on_host] if files else []
         for file in reversed(files):
             name, opener = file.path + on_host, partial(fetched_from, run, file)
             if (head := await head_at(run, file)) is None:
                 await add_file(stored, name, opener)
-            elif (file.size, head.revision) not in known:
+            else:
                 stored.add(described_by_head(head, name, stored.cluster_ids), opener)
 
 
@@ -148,9 +137,7 @@ async def stored_copies(
                 stored.add(described_by(manifest, str(path)), opener)
             else:
                 await add_file(stored, str(path), opener)
-    for name in hosts if wanted.abilities.uses_ssh else ():
-        run, host = driver_of(wanted, name, context.hosts).run_script, wanted.machine(name).host
-        await add_folder(stored, run, on_members(wanted).directory, host, ".db", known)
+    await add_member_snapshots(stored, own_places(context, hosts), known)
     return stored
 
 

@@ -229,6 +229,7 @@ async def diagnose_cluster(
     if reads_backup and not is_for_repair:
         desired = await with_backup_hashed(evidence, recent, context, deep=deep)
         evidence = replace(evidence, desired=desired)
+        evidence = await with_own_snapshots(evidence, recent, context, deep=deep)
     note_detached(evidence, context.state)
     evidence = await with_full_disks_searched(evidence, recent, context.connection, context)
     if is_in_doubt(evidence):
@@ -368,6 +369,23 @@ async def with_backup_hashed(
     from etcdpilot.workflows.doctor.newest_backup import with_newest_hashed
 
     return replace(desired, backups=await with_newest_hashed(backups, context, deep=deep))
+
+
+async def with_own_snapshots(
+    evidence: ClusterEvidence,
+    recent: ClusterEvidence | None,
+    context: ClusterContext,
+    *,
+    deep: bool,
+) -> ClusterEvidence:
+    """Add the newest snapshot on each member's host, or take them from `recent` evidence."""
+    if recent is not None and recent.snapshots and not deep:
+        return replace(evidence, snapshots=recent.snapshots)
+    if not context.wanted.abilities.has_timers:
+        return evidence
+    from etcdpilot.workflows.doctor.member_snapshots import own_snapshots
+
+    return replace(evidence, snapshots=await own_snapshots(evidence, context, deep=deep))
 
 
 def file_texts(host: HostObservation) -> dict[str, str]:

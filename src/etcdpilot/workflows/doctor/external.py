@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
-from etcdpilot.diagnosing.cluster_state import metrics_of, standing, statuses_of
+from etcdpilot.diagnosing.cluster_state import metrics_of, quorum_of, standing, statuses_of
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -143,6 +143,13 @@ async def diagnose_external_cluster(
         past=await pending_past,
         client_ports=await pending_ports,
     )
+
+    if recent is not None and not deep:
+        evidence = replace(evidence, snapshots=recent.snapshots)
+    elif installed and not (is_for_repair and quorum_of(evidence).holds):
+        from etcdpilot.workflows.doctor.member_snapshots import installed_snapshots
+
+        evidence = replace(evidence, snapshots=await installed_snapshots(evidence, deep=deep))
 
     # Further checks, most of them only if the evidence gives cause.
     if isinstance(evidence.manager, Kubeadm):

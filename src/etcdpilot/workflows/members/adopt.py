@@ -46,6 +46,7 @@ from etcdpilot.observing.installed.adoptable_members import (
     members_on,
     release_of,
     start_evidence,
+    timer_on,
     with_authority,
     with_file_owners,
 )
@@ -127,6 +128,7 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
         *(adoption_effects.read_unit_settings(hosts[x.member.login], x) for x in readings)
     )
     units = {x.member.name: each for x, each in zip(readings, settings, strict=True)}
+    timers = await gather_all(*(timer_on(hosts[x.login], x) for x in members))
     cluster = AdoptedCluster(
         name=asked.name or await former_name(hosts[members[0].login]),
         cluster_id=found.cluster_id,
@@ -145,6 +147,7 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
         etcd_dir=asked.etcd_dir,
         separate=found.separate,
         unit_settings={name: each.kept for name, each in units.items()},
+        timer=next((each for each in timers if each and each.is_enabled), None),
     )
     cluster = adoption_effects.with_certificate_names(cluster, readings)
     stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)

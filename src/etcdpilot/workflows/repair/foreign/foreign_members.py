@@ -67,6 +67,7 @@ from etcdpilot.workflows.repair.adoption import (
     MORE_ACCESS,
     adopt,
     by_adoption,
+    hosts_to_adopt,
     needs_cluster_file,
     starts_after_adoption,
 )
@@ -389,10 +390,27 @@ class ForeignMembers:
             for start in diagnosis.evidence.starts
             if isinstance(start.log, Unknown)
         )
-        next_try = OWN_FILE if is_ours(config) else access
+        next_try = access
+        if is_ours(config):
+            next_try = Remedy(OWN_FILE, None if diagnosis.quorum.holds else self.without_state())
         if fault.rule == NO_LOGIN and not config.user:
             next_try = WITH_LOGIN
         return ManualTask(fault, Remedy(follow, *unread, signing, next_try))
+
+    def without_state(self) -> Remedy:
+        """Say how to repair a cluster of etcdpilot whose state is lost, and name its best snapshot.
+
+        Only the user knows that it is lost. A rebuild without it would leave it outdated.
+        """
+        evidence = self.diagnosis.evidence
+        what = "Only if that file and its state are lost, write a new one."
+        if best := evidence.snapshots.best if evidence.snapshots else None:
+            what += (
+                f" If no member has newer data, the repair then uses the snapshot {best.name}, at revision "
+                f"{best.revision}."
+            )
+        adopting = Command("adopt {} > cluster.yaml", list(hosts_to_adopt(evidence)), selects=False)
+        return Remedy(what, adopting, Command("repair", selects=False))
 
     def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
         """Return the edits of members that a repair makes.

@@ -14,10 +14,12 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.starts.failed_starts import examine, start_damage
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.context.inventory import Inventory
+from etcdpilot.workflows.context.member_snapshots import add_member_snapshots, installed_places
 from etcdpilot.workflows.context.stored_copies import add_folder
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 
@@ -35,6 +37,7 @@ class ForeignSurvivors(SurvivorCollector):
         work: Path,
         serving: Sequence[str] = (),
         take_snapshot: Callable[[str], Awaitable[Path]] | None = None,
+        installed: Sequence[InstalledMember] = (),
     ) -> None:
         """Prepare to read these members into the folder `work`. Nothing is read yet."""
         others = tuple(name for name in members if name not in serving)
@@ -43,7 +46,7 @@ class ForeignSurvivors(SurvivorCollector):
         )
         self.take_snapshot = take_snapshot
         self.members, self.find_stored = members, self.own_snapshots
-        self.earlier = earlier
+        self.earlier, self.installed = earlier, installed
 
     async def examine(self, name: str) -> AsyncIterator[str]:
         """Read one member's data, and yield lines of progress.
@@ -129,9 +132,11 @@ class ForeignSurvivors(SurvivorCollector):
         return bool(evidence.runs)
 
     async def own_snapshots(self) -> Inventory:
-        """List the snapshots that k3s and RKE2 have saved beside the members' data."""
+        """List the snapshots that k3s, RKE2 or the timers of etcdpilot have saved on the hosts."""
         ids = {report.cluster_id for report in self.reports} - {""}
         stored = Inventory(tuple(sorted(ids)))
+        places = await installed_places(self.installed, ids)
+        await add_member_snapshots(stored, places, only_present=True)
         for member in self.members.values():
             place = member.place
             usual = place.data.endswith("/db/etcd") and f"{posixpath.dirname(place.data)}/snapshots"

@@ -31,6 +31,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.reports.clearance import Clearance, accepts, open_topic
 from etcdpilot.model.reports.copies import as_shown
+from etcdpilot.model.reports.member_snapshots import is_snapshot_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect
@@ -199,7 +200,10 @@ class Chooser:
             if self.has_stopped:
                 reading.forget_process()
         serving = [copy.name for copy in site.answering]
-        survivors = ForeignSurvivors(members, self.readings, self.work, serving, self.snapshot_of)
+        installed = site.config.installed if site.config else ()
+        survivors = ForeignSurvivors(
+            members, self.readings, self.work, serving, self.snapshot_of, installed
+        )
         options = (*run.options, *self.repair.options)
         survivors.named = next((str(each[1]) for each in options if each[0] == "--member"), None)
         if run.backup and self.backup is None:  # only once: its pod may be stopped later
@@ -286,6 +290,8 @@ class Chooser:
         is_unnamed = chosen is not None and not (chosen.copy.kind.has_log or run.backup)
         if is_unnamed and ACCEPT_LOSS in run.options and survivors.loss and not self.has_stopped:
             naming = Remedy("Copy it to this machine, and name it:", AGAIN.plus("--backup FILE"))
+            if chosen and is_snapshot_name(chosen.name):
+                naming = Remedy(AGAIN.plus("--backup {}", chosen.name))
             require_named_source(survivors.loss, naming)
 
     def wish(self, survivors: ForeignSurvivors) -> SourceWish:
