@@ -17,10 +17,11 @@ from lab.hosts.company_servers import (
 )
 from lab.hosts.host import Host
 from lab.hosts.host_packages import install_packages
-from lab.hosts.installations.own_cluster import Site, bring_programs
+from lab.hosts.installations.own_cluster import ETCD, Site, bring_programs
 from lab.hosts.perimeter import only_ssh
 from lab.support.etcd_versions import Etcd, all_versions
 from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.host_option import problems
 from tests.hosts.member_snapshots import finished_snapshots, take_snapshot
 from tests.hosts.other_systems import make_unusual
@@ -58,6 +59,7 @@ def live_through_all_stages(reader: Reader, ledger: Ledger) -> None:
         back_up_and_drill,
         upgrade,
         rotate_the_ca,
+        revoke_a_client,
         lose_a_member,
         lose_the_majority,
         restore,
@@ -132,6 +134,22 @@ def rotate_the_ca(reader: Reader, ledger: Ledger) -> None:
             reader.follow("secure/certificates", phase)
     assert_old_ca_refused(reader.site, ledger.hosts, reader.site.folder)
     reader.follow("secure/certificates", "etcdpilot pki status")
+
+
+def revoke_a_client(reader: Reader, ledger: Ledger) -> None:
+    site = reader.site
+    site.run("pki", "client", "billing", "--out", "billing")
+
+    def is_accepted(host: Host) -> bool:
+        login = ("--cacert=ca.crt", "--cert=billing.crt", "--key=billing.key")
+        etcdctl = (ETCD.directory / "etcdctl", f"--endpoints=https://{host.address}:2379", *login)
+        argv = ledger.as_client([*etcdctl, "--command-timeout=2s", "endpoint", "status"])
+        return site.lab.controller(argv, cwd=site.folder / "billing", check=False).returncode == 0
+
+    until(lambda: is_accepted(ledger.hosts[0]), 60)
+    with ledger.writing():
+        reader.follow("secure/certificates", "etcdpilot pki revoke billing")
+    assert not any(map(is_accepted, ledger.hosts))
 
 
 def lose_a_member(reader: Reader, ledger: Ledger) -> None:

@@ -2,6 +2,7 @@
 etcdpilot."""
 
 import re
+from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
@@ -11,6 +12,7 @@ from etcdpilot.model.advice import rendered
 from etcdpilot.model.reports import survivors
 from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
+from etcdpilot.planning.commands import revoke
 from etcdpilot.state import paused
 from etcdpilot.workflows.change import status
 from lab.generators.simulate.drawing import Action, Sequence
@@ -39,6 +41,11 @@ def with_an_unknown_option(advice, selection, **more):
     return re.sub(r"(member\sreplace)", r"\1 --now", rendered(advice, selection, **more))
 
 
+def select_only_the_newest(*arguments, real=revoke.select, **more):
+    selection = real(*arguments, **more)
+    return replace(selection, revoked=selection.revoked[-1:])
+
+
 DEFECTS = {
     "no general checks": Defect(
         [(general_checks.CHECKS, ())], [Action("lose", 2), Action("restart")], "The quorum is lost"
@@ -55,6 +62,11 @@ DEFECTS = {
         ],
         "A recovery has lost acknowledged writes",
         Variant(members=5),
+    ),
+    "only the newest certificate is revoked": Defect(
+        [(revoke.select, select_only_the_newest)],
+        [Action("pki revoke", 15)],
+        "`pki revoke` has succeeded, but a member accepts",
     ),
     "a restore stops no member": Defect(
         [

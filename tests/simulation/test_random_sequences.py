@@ -43,7 +43,7 @@ def test_repairs_beside_declared_hosts_neither_ask_again_nor_lose_a_write(site, 
 def test_each_command_is_drawn_after_a_pending_edit_and_with_a_failed_probe():
     sequences = [unsettled(draw(seed), seed) for seed in range(1500)]
     pairs = [pair for each in sequences for pair in pairwise((Action(""), *each.actions))]
-    expected = {*commands.CHANGING, *commands.MAINTAINING, "repair"}
+    expected = {*commands.CHANGING, *commands.MAINTAINING, *commands.REVOKING, "repair"}
     assert expected <= {action.name for before, action in pairs if before.name in ALL_DRAFTS}
     assert expected <= {action.name for _, action in pairs if action.failed_probe}
 
@@ -159,5 +159,6 @@ def test_every_command_is_drawn_or_left_out_for_a_reason():
     left_out += (*commands.PROTECTING, *commands.REPAIRING)
     known = {*commands.CHANGING, *commands.LOOKING, *commands.BEFORE_THE_FIRST_ACTION, *left_out}
     known |= {*commands.MAINTAINING, *commands.WHEN_SHARED, *commands.LOOKING_WHEN_SHARED}
+    known |= {*commands.REVOKING}
     real = {name if name in known else name.split()[0] for name in advice.all_commands()}
     assert real == known

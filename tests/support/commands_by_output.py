@@ -63,6 +63,7 @@ SIMULATED = {
     "pki renew": ("pki renew",),
     "pki request": ("!request_certificates", "pki request etcd-0"),
     "pki rescue": ("down", "!lose_keys", "pki rescue --new-ca"),
+    "pki revoke": ("pki client web --out {home}/web", "pki revoke web"),
     "pki rotate-ca": ("pki rotate-ca",),
     "pki status": ("pki status",),
     "plan": ("plan",),

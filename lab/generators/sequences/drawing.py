@@ -83,7 +83,20 @@ def draw(seed: int, length: int = 0, *, hosts: bool = False) -> Sequence:
     if chance.random() < 0.2:
         killed = Fault(draw_moment(chance, timed=False), ("kill", "controller"))
         commands.append(Command(("destroy",), (killed,)))
+    commands = with_revocation(commands, sequence, Random(f"revocation {seed}"))
     return replace(sequence, commands=with_drafts(commands, Random(f"drafts {seed}")))
+
+
+def with_revocation(commands: list[Command], sequence: Sequence, chance: Random) -> list[Command]:
+    """Put the revocation of a client before one command, in a third of the clusters with TLS."""
+    if not sequence.variant.tls or chance.random() > 1 / 3:
+        return commands
+    place, agreed = chance.randrange(len(commands)), ExpectedState.at_first(sequence)
+    for command in commands[:place]:
+        agreed = agreed.after_all(command) or agreed
+    words = ("pki", "revoke", "retired")
+    faults = tuple(x for x in draw_faults(chance, agreed, words) if x.words[0] != "also")
+    return [*commands[:place], Command(words, faults), *commands[place:]]
 
 
 def with_drafts(commands: list[Command], chance: Random) -> tuple[Command, ...]:

@@ -183,12 +183,17 @@ class Place(ABC):
             out, _ = process.communicate()
             return None, out
 
-    def etcdctl(self, agreed: ExpectedState, *words: str, login: str = "") -> str:
-        """The output of etcdctl; empty if it failed."""
+    def etcdctl(
+        self, agreed: ExpectedState, *words: str, login: str = "", certificate: Path | None = None
+    ) -> str:
+        """The output of etcdctl; empty if it failed. By default, it has etcdpilot's certificate."""
         keys = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"}
         access = {"ETCDCTL_API": "3"}
         if self.variant.tls:
             access |= {f"ETCDCTL_{name}": str(self.state / file) for name, file in keys.items()}
+        if certificate:
+            key = certificate.with_suffix(".key")
+            access |= {"ETCDCTL_CERT": str(certificate), "ETCDCTL_KEY": str(key)}
         if login := login or self.login():
             access["ETCDCTL_USER"] = login
         program = str(etcd_folder() / agreed.release / "etcdctl")

@@ -117,6 +117,7 @@ class Runner:
         self.removed: set[str] = set()  # members whose removal the user has confirmed
         self.undo: list[tuple[float, Undo]] = []  # when a fault ends, and how
         self.also: list[tuple[Words, RunningCommand]] = []
+        self.revoked: list[Path] = []  # the certificates that no member may accept
         self.wants_draft = False  # before the next command
         self.drafted = ""  # the value of `DRAFTED`, until `apply` is typed
 
@@ -163,6 +164,9 @@ class Runner:
             case ("member", "replace", name):
                 self.place.wipe(name)
                 words = (*command.words, "--yes")
+            case ("pki", "revoke", name):
+                self.issue_client(name)
+                words = (*command.words, "--yes")
             case ("restore",):
                 self.back_up()
                 words = ("restore", "latest", *self.place.confirmed)
@@ -183,6 +187,8 @@ class Runner:
             self.finish(also, going.process.returncode, going.output.read_text(), before)
         self.also.clear()
         self.require_draft_pending(words)
+        if command.words[:2] == ("pki", "revoke"):
+            self.require_refusals()
         if command.words[0] in ("restore", "recover") and command.words[-1] != "nospace":
             self.begin_writing()
 
@@ -480,6 +486,15 @@ class Runner:
         os.close(ours)
         return process.wait(PATIENCE), said.decode(errors="replace")
 
+    def issue_client(self, name: str) -> None:
+        """Issue the certificate that is to be revoked, and see that the members accept it."""
+        folder = self.place.folder / f"client-{len(self.revoked)}"
+        words = ("pki", "client", name, "--out", str(folder))
+        self.finish(words, *self.type(words), {})
+        self.revoked.append(folder / f"{name}.crt")
+        if self.place.running() and not self.accepting(self.revoked[-1]):
+            raise AssertionError(f"no member accepts the new certificate of {name}")
+
     def back_up(self) -> None:
         """Save a backup that contains all acknowledged writes. The restore may lose later ones."""
         self.settle()
@@ -528,6 +543,7 @@ class Runner:
             if lost := sorted(acknowledged - there):
                 raise Violation(f"{len(lost)} acknowledged writes are lost: {lost[:5]}")
         self.require_users()
+        self.require_refusals()
         for option, value in self.agreed.options.items():
             if f"{option}: {value}\n" not in self.place.file.read_text():
                 raise Violation(f"the cluster file must set {option} to {value}, but does not")
@@ -543,6 +559,30 @@ class Runner:
                 raise Violation(f"{user} cannot log in with the password in its file")
         if self.etcdctl("get", "any", "-w", "json", login="nobody:wrong"):
             raise Violation("authentication is off")
+
+    def require_refusals(self) -> None:
+        """No member that runs may accept a revoked certificate."""
+        for certificate in self.revoked:
+            if members := self.accepting(certificate):
+                raise Violation(f"{members} accept the revoked certificate {certificate.name}")
+
+    def accepting(self, certificate: Path) -> list[str]:
+        """Name the members that let this certificate in, with root's login if they need one."""
+        has_auth = self.agreed.variant.auth
+        login = f"root:{self.place.password_file('root').read_text().strip()}" if has_auth else ""
+        words = ("--command-timeout", "2s", "endpoint", "status")
+        return [
+            name
+            for name in sorted(self.place.running())
+            if self.place.etcdctl(
+                self.agreed,
+                "--endpoints",
+                self.place.client_url(name),
+                *words,
+                login=login,
+                certificate=certificate,
+            )
+        ]
 
     def destroy(self, faults: tuple[Fault, ...]) -> None:
         """Run `destroy` as the last command. Afterwards, no etcd may run."""

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
-from lab.generators.simulate import copy_faults, disasters, in_pods, learners, sharing
+from lab.generators.simulate import copy_faults, disasters, in_pods, learners, revoking, sharing
 from lab.generators.simulate.declared_hosts import still_declared
 from lab.generators.simulate.drawing import DAYS, FAULTS
 from lab.generators.simulate.endings import lost_hosts
@@ -112,6 +112,8 @@ def arguments_of(user, command, pick):
             return "--until trusted" if option == 3 else ""
         case "pki rescue":
             return "--new-ca" if option % 2 else ""
+        case "pki revoke":
+            return revoking.arguments_of(user, name, option)
         case "pki request":
             return ("", name, name, "operator")[option]
         case "pki import":

@@ -41,6 +41,7 @@ OF_EXTERNAL_CLUSTERS = (
     *("defrag", "recover nospace", "backup save"),
 )
 MAINTAINING = ("member stop", "member start")  # see `with_maintenance` in drawing.py
+REVOKING = ("pki revoke",)  # see `with_revocation` in unsettling.py
 # `sharing.py` draws them.
 WHEN_SHARED = ("state share", "state revert", "state remove")
 # These announce that they stop the cluster.

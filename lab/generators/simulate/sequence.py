@@ -9,7 +9,7 @@ from functools import partial
 
 from lab.generators.simulate import actions, advice, fatal_changes, regrets, second_machine
 from lab.generators.simulate.adopting import adopt_broken
-from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, WHEN_SHARED
+from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REVOKING, WHEN_SHARED
 from lab.generators.simulate.drawing import simpler
 from lab.generators.simulate.editing import edit_as_advised, edit_for
 from lab.generators.simulate.endings import EXCLUSIONS, QUESTIONS, lost_hosts
@@ -61,6 +61,8 @@ def live(site, sequence):
         for action in sequence.actions:
             act(user, action)
         settle(user, hosts_return=sequence.hosts_return)
+        if user.revocations.is_undone(user):
+            raise Harm("The healthy cluster accepts a certificate that was revoked.")
     except Failure as failure:
         problem, is_harm = str(failure), isinstance(failure, Harm)
         allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
@@ -155,7 +157,8 @@ def followable(user, result):
     return [
         words
         for words in complete
-        if advice.parse(words)[0] in (*CHANGING, *LOOKING, *MAINTAINING, *WHEN_SHARED, "repair")
+        if advice.parse(words)[0]
+        in (*CHANGING, *LOOKING, *MAINTAINING, *REVOKING, *WHEN_SHARED, "repair")
         or advice.removed_by_etcdctl(words)
     ]
 

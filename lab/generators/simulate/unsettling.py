@@ -1,4 +1,4 @@
-"""Adds pending edits of the cluster file, and probes that fail, to the commands of any sequence.
+"""Adds a revocation, pending edits of the cluster file, and probes that fail, to any sequence.
 
 They have a random source of their own, so a seed has the same commands and faults without them.
 """
@@ -8,12 +8,13 @@ from dataclasses import replace
 
 from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REPAIRING
 from lab.generators.simulate.copy_faults import ALL_DRAFTS
-from lab.generators.simulate.drawing import EDITS, PICKS, Action
+from lab.generators.simulate.drawing import EDITS, PICKS, Action, draw_command
 from lab.generators.simulate.world.probes import PROBES
 from lab.support.regret.judge import VERBS
 
 COMMANDS = (*CHANGING, *EDITS, *LOOKING, *MAINTAINING, *REPAIRING)
 WITH_EDIT, WITH_FAILED_PROBE = 0.3, 0.25
+WITH_REVOCATION = 0.25
 
 
 def unsettled(sequence, seed):
@@ -38,4 +39,24 @@ def unsettled(sequence, seed):
         failed_probe = (chance.choice(list(PROBES)), chance.randrange(PICKS))
         fails = chance.random() < WITH_FAILED_PROBE
         actions.append(replace(action, failed_probe=failed_probe) if fails else action)
-    return replace(sequence, actions=tuple(actions))
+    return with_revocation(replace(sequence, actions=tuple(actions)), seed)
+
+
+def with_revocation(sequence, seed):
+    """Put `pki revoke` before a command of some sequences, or at their end."""
+    chance, actions = random.Random(f"revocation {seed}"), sequence.actions
+    names = [action.name for action in actions]
+    has_own_ca = sequence.variant.origin != "external" and sequence.variant.tls in ("own", "signer")
+    is_of_regret = any(name.partition(" ")[0] in VERBS for name in names)
+    if chance.random() > WITH_REVOCATION or not has_own_ca or is_of_regret:
+        return sequence
+    first = names.index("adopt") + 1 if "adopt" in names else 0
+    places = [at for at, name in enumerate(names) if at >= first and name in COMMANDS]
+    place = chance.choice([*places, len(actions)])
+    added = [draw_command("pki revoke", chance)]
+    if chance.random() < WITH_FAILED_PROBE:
+        probe = (chance.choice(list(PROBES)), chance.randrange(PICKS))
+        added = [replace(added[0], failed_probe=probe)]
+    if chance.random() < WITH_EDIT:
+        added.insert(0, Action(chance.choice(ALL_DRAFTS), chance.randrange(PICKS)))
+    return replace(sequence, actions=(*actions[:place], *added, *actions[place:]))

@@ -18,6 +18,7 @@ from lab.generators.simulate import (
     unapplied,
 )
 from lab.generators.simulate.commands import LOOKING, STOPPING
+from lab.generators.simulate.revoking import Revocations
 from lab.generators.simulate.terminal import KILLED, Result
 from lab.generators.simulate.variants import HOSTS
 from lab.generators.simulate.world.api import EtcdApi
@@ -56,6 +57,7 @@ class User:
         self.regret = None  # its judge, in a sequence of `regrets.py`
         self.images = {}  # of the disks, by machine
         self.intended = unapplied.wishes_of(site)  # as far as a command has begun to apply it
+        self.revocations = Revocations()
         self.last_settings = {}  # with which each member was last seen to run
 
     def say(self, text):
@@ -113,6 +115,8 @@ class User:
         before = self.snapshot(name) if only_looks else None
         declared_hosts.note_named(self, words)
         declared = declared_hosts.still_declared(self) if self.declared else ()
+        self.revocations.look(self)
+        processes = list(self.world.processes)
         self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
         try:
             result = self.run_for_judges(name, words, killed_at)
@@ -122,6 +126,8 @@ class User:
         self.transcript.append(f"{result.text}[{ending}]")
         self.results.append(result)
         self.counts[name, ending] += 1
+        for problem in self.revocations.harms(self, name, result, processes):
+            self.world.promises.harm(problem)
         self.check(name, result)
         if declared:
             self.counts["beside a declared host", name] += 1

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying import ca_signer
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.own_certificate import replace_operator
+from etcdpilot.applying.serials import record_issued
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
@@ -34,7 +35,9 @@ from etcdpilot.model.spec.files import (
     Text,
 )
 from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, GivenFiles
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.serials import OPERATOR_OWNER, KeyOwner
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.recorded_state import authority as kept_authority
@@ -89,7 +92,9 @@ def new_authority(name: str, wanted: ClusterSpec, now: datetime) -> KeptPair:
 
 def write_operator(wanted: ClusterSpec, state: LockedState, now: datetime) -> None:
     """Issue the client certificate of etcdpilot, and write the authorities that it trusts."""
-    state.write_operator(*new_operator(wanted, state, now))
+    pair, authorities = new_operator(wanted, state, now)
+    record_issued(OPERATOR_OWNER, [pair.certificate.encode()], state, now)
+    state.write_operator(pair, authorities)
     follow_trust(state)
 
 
@@ -156,11 +161,18 @@ def load(name: str, state: StateFolder) -> Authority | None:
 def materialise(step: WriteFiles, context: StepContext) -> dict[str, list[FileToWrite]]:
     """The contents of all files, by member. A certificate that all members share is issued once."""
     shared: dict[CertificateSpec, Issued] = {}
-    return {member: files_of(files, context, shared) for member, files in step.files}
+    contents = {}
+    for member, files in step.files:
+        owner = KeyOwner.of_member(context.wanted.machine(member))
+        contents[member] = files_of(owner, files, context, shared)
+    return contents
 
 
 def files_of(
-    files: tuple[FileSpec, ...], context: StepContext, shared: dict[CertificateSpec, Issued]
+    owner: KeyOwner,
+    files: tuple[FileSpec, ...],
+    context: StepContext,
+    shared: dict[CertificateSpec, Issued],
 ) -> list[FileToWrite]:
     issued: dict[str, Issued] = {}
     for file in files:
@@ -170,6 +182,8 @@ def files_of(
             if context.wanted.tls.profile is Profile.SHARED:
                 shared[file.content.spec] = leaf
     if issued:
+        certificates = (each.certificate_pem for each in issued.values())
+        record_issued(owner, certificates, context.state, context.clock.now())
         # Recorded before the files are written to the host, to detect a pair that does not match.
         hashes = (*context.state.read(ISSUED), *map(fingerprint_and_hash, issued.values()))
         context.state.write(ISSUED, hashes[-ISSUED_KEPT:])
@@ -199,6 +213,10 @@ def content(file: FileSpec, issued: dict[str, Issued], context: StepContext) -> 
             return issued[file.path].certificate_pem
         case LeafKey(certificate_path):
             return issued[certificate_path].key_pem
+        case RevocationList() as revoked:
+            from etcdpilot.pki.revocation_lists import list_der
+
+            return list_der(revoked)
         case ProvidedFile() as given:
             return bytes_of(given, context.state)
         case InstalledFile():

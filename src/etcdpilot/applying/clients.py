@@ -21,12 +21,14 @@ from etcdpilot.applying.client_files import (
     require_same_readers,
     write_files,
 )
+from etcdpilot.applying.serials import keep_client_serials, record_issued
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.model.state.serials import KeyOwner
 from etcdpilot.observing.certificates.client_files import (
     SeenClient,
     look_at_client,
@@ -62,6 +64,8 @@ def issue_client(
         require_same_readers(client)
     if before and before.facts and client.in_place and has_links(client):
         client = replace(client, in_place=False).after(before.record.copies)
+    keep_client_serials(state, now)
+    record_issued(KeyOwner.of_client(options.name), [issued.certificate_pem], state, now)
     if record is None or not record.is_written:
         reserve_place(state, client)
     files = (

@@ -20,6 +20,7 @@ from etcdpilot.model.spec.consumers import (
     ConsumerSpec,
 )
 from etcdpilot.model.spec.files import FileToWrite, LeafCertificate, LeafKey
+from etcdpilot.model.state.serials import KeyOwner
 from etcdpilot.model.steps.consumer_steps import PauseFailover, UpdateConsumer, UpdateKubeadm
 from etcdpilot.observing.installed.consumer_files import (
     look_at_files,
@@ -50,7 +51,9 @@ async def update(step: UpdateConsumer, context: StepContext) -> None:
     repeated."""
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
     # In a thread, because issuing RSA certificates can take a second.
-    files = await asyncio.to_thread(files_of, step.files, context, {})
+    files = await asyncio.to_thread(
+        files_of, KeyOwner.of_consumer(consumer), step.files, context, {}
+    )
     context.recorded = replace(context.recorded, key_hashes=context.state.read(ISSUED))
     if consumer.secret is not None:
         from etcdpilot.applying.client_secrets import update_secret

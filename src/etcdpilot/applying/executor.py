@@ -31,6 +31,7 @@ from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
     IssueOperatorCertificate,
+    RevokeCertificates,
 )
 from etcdpilot.model.steps.consumer_steps import (
     PauseFailover,
@@ -189,6 +190,10 @@ class StepExecutor(StepContext):
                 return rotation.issue_operator(step, self)
             case AdvanceCaRotation():
                 return rotation.advance(step, self)
+            case RevokeCertificates():
+                from etcdpilot.applying.revocations import revoke
+
+                return revoke(step, self)
             case InstallBinaries():
                 return versions.install(step, self)
             case WriteFiles():

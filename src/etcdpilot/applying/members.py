@@ -24,6 +24,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.serials import KeyOwner, LeavingMember
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
@@ -33,6 +34,7 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
+from etcdpilot.state.serials import note_leaving
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -263,6 +265,7 @@ async def remove(step: RemoveMember, context: StepContext) -> None:
     """Remove a member from etcd's member list, after a handover if it is the leader."""
     await hand_over_first(step.member, context)
     member_id = int(step.member_id, 16)
+    note_departure(step, context, is_removed=False)
     await change_list(
         lambda listed: all(entry.id != member_id for entry in listed),
         lambda cluster: cluster.remove(member_id),
@@ -270,6 +273,16 @@ async def remove(step: RemoveMember, context: StepContext) -> None:
         context,
     )
     context.remember_removed(step.member_id)
+    note_departure(step, context, is_removed=True)
+
+
+def note_departure(step: RemoveMember, context: StepContext, *, is_removed: bool) -> None:
+    """Record that a member leaves its host for good. The next plan then lists its certificates."""
+    for member in context.wanted.former:
+        if member.name == step.member:
+            owner, cluster_id = KeyOwner.of_member(member), context.recorded.cluster_id
+            leaving = LeavingMember(owner, cluster_id, step.member_id, is_removed)
+            note_leaving(context.state, leaving)
 
 
 async def update(step: UpdateMember, context: StepContext) -> None:

@@ -27,6 +27,7 @@ from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, Previ
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.rendering.guard import guard_path
+from etcdpilot.rendering.revocation_list import list_path
 
 
 async def keep_files(
@@ -41,7 +42,8 @@ async def keep_files(
         text_paths = {spec.path for spec in specs if isinstance(spec.content, Text)}
         member = context.wanted.machine(name)
         has_settings = bool(text_paths - {member.paths.marker, guard_path(member)})
-        files = [file for file in coming.get(name, ()) if file.path != member.paths.marker]
+        lasting = (member.paths.marker, list_path(member))  # no rollback shortens the list
+        files = [file for file in coming.get(name, ()) if file.path not in lasting]
         if not has_settings:  # a new guard alone is no change of the member
             files = [file for file in files if file.path not in text_paths]
         if len(coming) > 1:

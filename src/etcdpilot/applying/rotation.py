@@ -16,9 +16,11 @@ from etcdpilot.applying.certificates import new_authority, new_operator, write_o
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.own_certificate import replace_operator, require_no_lockout
+from etcdpilot.applying.serials import record_issued
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.state.serials import OPERATOR_OWNER
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
 from etcdpilot.state.directory import KeptPair, LockedState
@@ -27,7 +29,9 @@ from etcdpilot.state.rotation import note_rotation, retire_authority
 
 
 async def issue_operator(step: IssueOperatorCertificate, context: StepContext) -> None:
-    await replace_operator(*await issued_operator(context), context)
+    pair, authorities = await issued_operator(context)
+    record_issued(OPERATOR_OWNER, [pair.certificate.encode()], context.state, context.clock.now())
+    await replace_operator(pair, authorities, context)
     follow_trust(context.state)
     await read_again(context)
 

@@ -49,6 +49,7 @@ from etcdpilot.state.users import (
     root_passwords,
     usable_password,
 )
+from etcdpilot.state.watches import recorded_watches
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -63,8 +64,14 @@ async def change_users(step: UserStep, context: StepContext) -> None:
     if takes_access(step, context.wanted.auth):
         await record_open_watches(step, context)
     await work_for(step, context)
-    if isinstance(step, DisableAuthentication):
+    if isinstance(step, DisableAuthentication) and not has_revoked(context):
         context.state.write(OPEN_WATCHES, None)
+
+
+def has_revoked(context: StepContext) -> bool:
+    """Tell whether connections with revoked certificates may still be open."""
+    watches = recorded_watches(context.state)
+    return watches is not None and watches.has_revoked
 
 
 async def record_open_watches(step: UserStep, context: StepContext) -> None:
@@ -83,7 +90,8 @@ async def record_open_watches(step: UserStep, context: StepContext) -> None:
     processes = tuple(
         (name, mark) for name, mark in zip(names, marks, strict=True) if mark is not None
     )
-    context.state.write(OPEN_WATCHES, OpenWatches(context.clock.now(), processes))
+    watches = OpenWatches(context.clock.now(), processes, has_revoked(context))
+    context.state.write(OPEN_WATCHES, watches)
 
 
 async def process_mark(name: str, starting: Collection[str], context: StepContext) -> str | None:

@@ -156,12 +156,17 @@ def watches_without_access(evidence: ClusterEvidence) -> Iterator[Finding]:
     if desired is None or desired.open_watches is None or desired.is_changing:
         return
     watches = desired.open_watches
+    what = "Clients that have lost their access may still receive the keys that they watch."
+    why = "etcd checks permissions only when a watch begins."
+    if watches.has_revoked:
+        what = "Connections with revoked certificates may still be open, and can read and write."
+        why = "etcd checks a certificate only when a connection begins."
     yield Finding(
         OPEN_WATCHES_CODE,
         Severity.WARNING,
         CLUSTER,
-        "Clients that have lost their access may still receive the keys that they watch.",
-        f"etcd checks permissions only when a watch begins. Access was taken away at {time_text(watches.since)}. "
+        what,
+        f"{why} Access was taken away at {time_text(watches.since)}. "
         f"Not known to have started since: {listed(watches.members)}.",
         how_to_end(len(desired.plan.start.voters)),
         about=watches.subject,

@@ -155,6 +155,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     findings = first_findings(evidence)
     findings = with_explanations(findings, evidence)
     findings = with_stops_and_access(findings, evidence)
+    findings = with_list_faults(findings, evidence)
     findings = without_certificates_of_down_members(findings)
     findings = with_fitted_advice(findings, evidence)
     return tuple(by_severity(with_lost_writes(findings, evidence)))
@@ -207,6 +208,14 @@ def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) ->
 
         findings = with_missing_routes(findings, evidence)
     return findings
+
+
+def with_list_faults(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    if evidence.desired is None or not evidence.desired.list_faults:
+        return findings
+    from etcdpilot.diagnosing.members.revocation_lists import with_faulty_lists
+
+    return with_faulty_lists(findings, evidence)
 
 
 def without_certificates_of_down_members(findings: list[Finding]) -> list[Finding]:

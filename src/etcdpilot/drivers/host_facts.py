@@ -3,6 +3,7 @@
 import base64
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 
 from etcdpilot.hosts.interface import HostFacts, HostQuery
 from etcdpilot.libs.wal.head import owner
@@ -20,6 +21,7 @@ from etcdpilot.model.spec.files import (
     ProvidedFile,
     Text,
 )
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd, Marker
 from etcdpilot.rendering.marker import read_marker
 
@@ -53,7 +55,7 @@ def peers_of(wanted: ClusterSpec, member: MemberSpec) -> tuple[str, ...]:
 
 
 def is_read_again(content: Content) -> bool:
-    return isinstance(content, LeafCertificate | Text) or (
+    return isinstance(content, LeafCertificate | RevocationList | Text) or (
         isinstance(content, ProvidedFile | InstalledFile) and not content.is_key
     )
 
@@ -61,7 +63,7 @@ def is_read_again(content: Content) -> bool:
 def host_observation(answer: HostFacts, member: MemberSpec) -> HostObservation:
     return HostObservation(
         machine=answer.machine,
-        files=answer.files,
+        files=tuple(map(with_parsed_list, answer.files)),
         certificates=tuple(certificates(answer.files)),
         binary=version_of(answer.version),
         service=answer.service,
@@ -76,6 +78,14 @@ def host_observation(answer: HostFacts, member: MemberSpec) -> HostObservation:
         installed=answer.installed,
         purge_deletes_data=answer.purge_deletes_data,
     )
+
+
+def with_parsed_list(file: FileObservation) -> FileObservation:
+    if not file.content:
+        return file
+    from etcdpilot.pki.revocation_lists import read_list
+
+    return replace(file, revoked=read_list(file.content))
 
 
 def certificates(files: Iterable[FileObservation]) -> Iterable[tuple[str, CertificateFacts]]:

@@ -201,7 +201,7 @@ def observation_of(
     delay: PodDelay,
     drift: tuple[Drift, ...] = (),
 ) -> HostObservation:
-    claim, pod, files = found.claim, found.pod, tuple(files)
+    claim, pod, files = found.claim, found.pod, tuple(map(host_facts.with_parsed_list, files))
     size = claim.size if claim else pods_of(found.wanted).storage_size
     is_unscheduled = pod is not None and condition(pod, "PodScheduled").get("status") == "False"
     return HostObservation(

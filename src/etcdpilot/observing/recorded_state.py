@@ -78,6 +78,7 @@ def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
         is_between_clusters=begun(state) is not None,
         rollout=rollout if rollout and rollout.cluster_id == identity.cluster_id else None,
         has_open_operation=bool(state.operations()),
+        revoked=state.read(records.REVOKED),
     )
 
 

@@ -14,6 +14,7 @@ from etcdpilot.rendering.certificate_files import certificate_files, files_owner
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.options import InitialCluster, initial_cluster, member_options
 from etcdpilot.rendering.process_options import options_in_force
+from etcdpilot.rendering.revocation_list import list_file, wanted_list
 
 
 def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:
@@ -63,7 +64,9 @@ def wanted_files(
         peer_endpoints=peer_endpoints(wanted, member, recorded),
     )
     certificates = (with_digest(file, recorded) for file in certificate_files(wanted, member))
-    return (*certificates, *member_files(wanted, member, initial, marker))
+    revoked = wanted_list(wanted, recorded)
+    lists = () if revoked is None else (list_file(wanted, member, revoked),)
+    return (*certificates, *lists, *member_files(wanted, member, initial, marker, recorded))
 
 
 def ids_on(name: str, ids: dict[str, str]) -> tuple[tuple[str, str], ...]:
@@ -101,13 +104,17 @@ def with_digest(file: FileSpec, recorded: RecordedState) -> FileSpec:
 
 
 def member_files(
-    spec: ClusterSpec, member: MemberSpec, initial: InitialCluster, marker: Marker
+    spec: ClusterSpec,
+    member: MemberSpec,
+    initial: InitialCluster,
+    marker: Marker,
+    recorded: RecordedState | None = None,
 ) -> tuple[FileSpec, ...]:
     """The files of its service, the guard, and the marker last."""
     if spec.abilities.follows_manager:
         return ()
     owner, platform = files_owner(spec, member), platform_of(spec)
-    service = platform.service_files(member, member_options(spec, member, initial))
+    service = platform.service_files(member, member_options(spec, member, initial, recorded))
     guard = platform.guard_files(member)
     return (
         *service,

@@ -17,6 +17,7 @@ from etcdpilot.model.spec.cluster import (
 )
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.first_release import TIMERS
+from etcdpilot.rendering.revocation_list import list_options
 from etcdpilot.rendering.security import tls_options
 
 # Names without dashes ("data-dir") with their values, in the order in which they are written.
@@ -51,9 +52,17 @@ class InitialCluster:
         return ",".join(f"{name}={url}" for name, urls in self.peers for url in urls)
 
 
-def member_options(spec: ClusterSpec, member: MemberSpec, initial: InitialCluster) -> Options:
+def member_options(
+    spec: ClusterSpec,
+    member: MemberSpec,
+    initial: InitialCluster,
+    recorded: RecordedState | None = None,
+) -> Options:
     """All options of a member. Those of the cluster file override the others.
-    `strict-reconfig-check` keeps etcd's default, true."""
+    `strict-reconfig-check` keeps etcd's default, true.
+
+    Without `recorded`, as for a trial, it gets no revocation list.
+    """
     options: Options = {
         "name": member.name,
         "data-dir": member.paths.data,
@@ -65,6 +74,8 @@ def member_options(spec: ClusterSpec, member: MemberSpec, initial: InitialCluste
     }
     options |= bootstrap_options(spec, initial)
     options |= tls_options(spec, member)
+    if recorded is not None:
+        options |= list_options(spec, member, recorded)
     if member.has_first_timers:
         options |= TIMERS  # only for their place: the values are among the member's options
     if spec.version is not None and spec.version.line == (3, 4):
@@ -126,7 +137,7 @@ def is_of_the_cluster(option: str) -> bool:
     if option == "initial-advertise-peer-urls" or option in DISCOVERY_TOKEN:
         return False
     return is_bootstrap_only(option) or option.endswith(
-        ("cert-file", "key-file", "-ca-file", "cert-auth")
+        ("cert-file", "key-file", "-ca-file", "-crl-file", "cert-auth")
     )
 
 

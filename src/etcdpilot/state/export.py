@@ -37,8 +37,11 @@ from etcdpilot.state.records import (
     IDENTITY,
     IMPORTING,
     KNOWN_STORES,
+    REVOKED,
+    SERIALS,
 )
 from etcdpilot.state.restores import token_hash, unfinished
+from etcdpilot.state.serials import with_own_serials
 from etcdpilot.state.store import unused_folder
 
 MAGIC = b"etcdpilot state 1\n"
@@ -185,6 +188,7 @@ def import_state(
     arguments = arguments or ("state", "import", str(Path(where).absolute()))
     state.note(IMPORTING, OpenOperation(OperationKind.IMPORT, arguments))
     found = with_own_backup_keys(found, state)
+    found = with_own_serials(found, exported_records(state), state.places)
     aside = set_aside(state, found)
     for name in sorted(
         found, key=lambda name: (name == IDENTITY.name, name.endswith(".crt"), name)
@@ -228,10 +232,10 @@ def set_aside(state: LockedState, found: dict[str, bytes]) -> Path | None:
     """Move the records that an import would overwrite, or that do not belong to the imported ones,
     to a folder of this machine."""
     # Hosts refuse a machine that forgets that it has taken over.
+    # The imported serial numbers include ours, which an interruption must not lose.
+    staying = (CONTROLLER.name, SERIALS.name, REVOKED.name)
     own = exported_records(state).items()
-    names = [
-        name for name, content in own if name != CONTROLLER.name and found.get(name) != content
-    ]
+    names = [name for name, content in own if name not in staying and found.get(name) != content]
     return move_records(state, names, "before-import")
 
 

@@ -17,6 +17,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
@@ -27,6 +28,7 @@ from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore, Unpacked
 from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
+from etcdpilot.model.state.serials import Serials
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, file_record
 
@@ -210,6 +212,10 @@ ISSUED = Record[tuple[tuple[str, str], ...]](
 CLIENTS = Record[tuple[IssuedClient, ...]](
     "clients.json", tuple[IssuedClient, ...], (), if_damaged=None
 )
+# Without it, the certificates that are in use are read again, and older ones count as unknown.
+SERIALS = Record[Serials | None]("serials.json", Serials, None, if_damaged=None)
+# None until the members get revocation lists. Without it, theirs are read again.
+REVOKED = Record[RevocationList | None]("revoked.json", RevocationList, None, if_damaged=None)
 REQUESTS = Family("requests", r"[\w.-]+\.(crt|csr|key)")  # wait for a signature
 IMPORTED = Family("imported", r"[\w.-]+\.(crt|csr|key)")  # signed, and in use
 PASSWORDS = Family("passwords", r"[^/]+")
@@ -318,7 +324,7 @@ SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=
 TIMER_RUNS = Note("timer-runs.json", TimerRuns, TimerRuns(), if_damaged=None)
 
 # A shared state keeps them when it goes back to an earlier version. Hosts compare them with theirs.
-NEVER_REVERTED = (JOURNAL, CONTROLLER)
+NEVER_REVERTED = (JOURNAL, CONTROLLER, SERIALS, REVOKED)
 ABOUT_HOSTS = {each.name for each in (MACHINES, LEFT, LAST_RUNS, ADDRESSES, ROLLOUT, OPERATIONS)}
 NOTES = tuple(each for each in globals().values() if isinstance(each, Note))
 EXPORTED = tuple(each for each in globals().values() if isinstance(each, Record | Family))

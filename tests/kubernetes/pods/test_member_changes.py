@@ -5,7 +5,9 @@ The tests share one cluster, which begins with etcd 3.5.
 
 from __future__ import annotations
 
+import base64
 import json
+import posixpath
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
@@ -121,6 +123,41 @@ def test_certificates_are_renewed_without_a_restart(cluster: PodCluster) -> None
     for old, new in zip(before, cluster.laptop.json_output("member", "list"), strict=True):
         ends = [datetime.fromisoformat(each["certificate_expires"]) for each in (old, new)]
         assert ends[1] - ends[0] > timedelta(days=364)
+
+
+def test_every_pod_refuses_a_revoked_client(cluster: PodCluster) -> None:
+    """The clients' files get into a pod with its member's Secret, at the restart."""
+    namespace, files = cluster.namespace, {}
+    for name in ("retired", "staying"):
+        cluster.run("pki", "client", name, "--out", name)
+        for file in (cluster.laptop.folder / name).glob(f"{name}.*"):
+            files[file.name] = base64.b64encode(file.read_bytes()).decode()
+    namespace.kubectl("patch", "secret", "prod-etcd-0-tls", "-p", json.dumps({"data": files}))
+    uids = cluster.uids()
+    with cluster.writer():
+        cluster.run("pki", "revoke", "retired", "--yes")
+    assert set(cluster.uids().values()).isdisjoint(uids.values())
+
+    def reads(name: str, member: str) -> bool:
+        flags = dict(
+            x.split("=", 1) for x in cluster.pods()[member]["spec"]["containers"][0]["args"]
+        )
+        stem = f"{posixpath.dirname(flags['--cert-file'])}/{name}"
+        login = (
+            "--cacert",
+            flags["--trusted-ca-file"],
+            "--cert",
+            f"{stem}.crt",
+            "--key",
+            f"{stem}.key",
+        )
+        etcdctl = ("etcdctl", "--endpoints", flags["--advertise-client-urls"], *login)
+        words = ("exec", "prod-etcd-0-0", "--", *etcdctl, "get", "any", "-w", "json")
+        return '"header"' in namespace.kubectl(*words, check=False)
+
+    for member in uids:
+        until(lambda at=member: reads("staying", at), 60)
+        assert not reads("retired", member)
 
 
 def test_a_rotation_of_the_cas_continues_after_a_kill_before_a_restart(cluster: PodCluster) -> None:

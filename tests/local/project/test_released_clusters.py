@@ -16,6 +16,7 @@ from lab.support.extent import long_case, only_long
 from lab.support.local.commands import Folder
 from tests.released.program import (
     ETCD,
+    LATEST,
     NO_ETCD,
     NO_HISTORY,
     PROJECT,
@@ -70,6 +71,20 @@ def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
     assert "peer_endpoints" in (files / "etcdpilot.json").read_text()
     folder.run("down")
     assert folder.members() == {}
+
+
+@pytest.mark.parametrize("tree", [LATEST], indirect=True)
+def test_the_first_revocation_locks_out_a_client_of_a_release(folder: Folder, tree):
+    released, state = Program(tree, folder), folder.path / ".etcdpilot/dev"
+    released.run("up", "--members", "1")
+    released.run("pki", "client", "web", "--out", "web")
+    url = folder.run("member", "list", "-o", "json").document[0]["client_urls"][0]
+    login = ("--cacert", str(state / "ca.crt"), "--cert", "web/web.crt", "--key", "web/web.key")
+    put = ("kv", "put", "a", "1", "--endpoints", url, *login, "--timeout", "5s")
+    folder.run(*put)
+    folder.run("pki", "revoke", "web", "--yes")
+    assert folder.run(*put, code=None).code != 0
+    folder.run("plan", "--exit-code")
 
 
 def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):

@@ -1015,6 +1015,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     rules -= {"DATA-030", "DATA-022", "LINT-006"}  # the answers only look them up
     rules -= {"CONS-015", "CONS-016", "AUTH-007", "CLU-081", "DATA-023"}  # test_working_members.py
     rules -= {"CLU-080", "DATA-022", "POD-011"}  # test_containers.py, test_terminating_volumes.py
+    rules -= {"TLS-023", "TLS-024"}  # tests/simulation/test_revocation.py
     rules -= {"POD-012"}  # tests/simulation/test_drift.py
     rules -= {"REF-060"}  # a refusal of the planner, which is only looked up here
     rules -= {"TOOL-005"}  # needs two machines: tests/simulation/test_outdated_machines.py

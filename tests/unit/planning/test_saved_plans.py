@@ -24,7 +24,9 @@ from etcdpilot.model.plans.saved_plans import (
 )
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey, Text
+from etcdpilot.model.spec.revocations import RevocationList, RevokedSerial
 from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.certificate_steps import RevokeCertificates
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import (
     InstallBinaries,
@@ -88,6 +90,9 @@ def values(kind: type) -> st.SearchStrategy[Any]:
     files = st.lists(st.sampled_from(FILES)).map(tuple)
     if kind is UpdateConsumer:
         return st.builds(kind, files=files)
+    if kind is RevokeCertificates:
+        entries = st.builds(RevokedSerial, since=st.datetimes(timezones=st.just(UTC)))
+        return st.builds(kind, revoked=st.builds(RevocationList, st.lists(entries).map(tuple)))
     if kind is not WriteFiles:
         return st.from_type(kind)
     return st.builds(WriteFiles, st.lists(st.tuples(st.text(), files)).map(tuple), st.text())

@@ -536,9 +536,8 @@ def files_on(machine, paths, texts):
             file.owner,
             len(file.content),
             hashlib.sha256(file.content).hexdigest(),
-            file.content.decode() if path in texts else "",
-            file.modified,
-        )
+            modified=file.modified,
+        ).reading(file.content if path in texts else b"")
         for path in paths
         if (file := machine.files.get(path))
     )

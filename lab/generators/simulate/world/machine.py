@@ -86,7 +86,7 @@ def parse_environment(content):
 
 @dataclass(eq=False)
 class Process:
-    """A running etcd. It reads its CAs once, and its certificates for each handshake."""
+    """A running etcd. It reads its CAs once, and its other TLS files for each handshake."""
 
     machine: Machine
     pid: int
@@ -128,7 +128,9 @@ class Process:
 
     def party(self, prefix=""):
         paths = (self.options.get(f"{prefix}{name}-file") for name in ("cert", "key"))
-        return Party(self.trusted[prefix], *map(self.machine.read, paths))
+        listed = self.options.get(f"{prefix or 'client-'}crl-file")
+        revocation_list = self.machine.read(listed) if listed else None
+        return Party(self.trusted[prefix], *map(self.machine.read, paths), revocation_list)
 
 
 @dataclass(eq=False)

@@ -22,6 +22,7 @@ class Party(NamedTuple):
     trusted: bytes = b""
     certificate: bytes = b""
     key: bytes = b""
+    revocation_list: bytes | None = None  # in DER. None: it has no such option
 
     @property
     def is_usable(self):
@@ -48,7 +49,25 @@ def handshake(client, server, name, now):
         return Outcome.ACCEPTED
     if not client.is_usable:
         return Outcome.CLIENT_MISSING
-    return OF_CLIENT.get(problem_with(client.certificate, server.trusted, now), Outcome.ACCEPTED)
+    if problem := OF_CLIENT.get(problem_with(client.certificate, server.trusted, now)):
+        return problem
+    return Outcome.FAILED if refuses_by_list(server, client) else Outcome.ACCEPTED
+
+
+def refuses_by_list(server, client):
+    """etcd compares only serial numbers, and refuses everybody if it cannot read its list."""
+    if server.revocation_list is None:
+        return False
+    listed = listed_serials(server.revocation_list)
+    return listed is None or any(x.serial_number in listed for x in parsed(client.certificate))
+
+
+@lru_cache(maxsize=256)
+def listed_serials(der):
+    try:
+        return frozenset(each.serial_number for each in x509.load_der_x509_crl(der))
+    except ValueError:
+        return None
 
 
 def problem_with(certificate, trusted, now):

@@ -12,6 +12,7 @@ from etcdpilot.cli.pki import (
     renew,
     request,
     rescue,
+    revoke,
     rotate_ca,
     status,
 )
@@ -29,6 +30,7 @@ from etcdpilot.console.groups import Verbs
         renew.renew,
         request.request,
         rescue.rescue,
+        revoke.revoke,
         rotate_ca.rotate_ca,
         status.status,
     ],

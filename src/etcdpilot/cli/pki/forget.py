@@ -7,7 +7,7 @@ import click
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import marked
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 
 
 @click.command()
@@ -22,7 +22,7 @@ from etcdpilot.model.advice import Remedy
 def forget(call: Invocation, name: str, out: Path | None) -> None:
     """Stop renewing and watching the certificate of a retired client.
 
-    This revokes nothing, and deletes no file.
+    This deletes no file, and the client keeps its access. `pki revoke` locks it out.
     """
     from etcdpilot.workflows.pki.deliveries import forget_client
 
@@ -30,7 +30,8 @@ def forget(call: Invocation, name: str, out: Path | None) -> None:
     ends = max(each.not_after for each in client.copies)
     text = Remedy(
         marked(True, f"{client.paths[0]} is no longer renewed or watched."),
-        f"It is not revoked: it is valid until {ends:%Y-%m-%d}, or until its CA is replaced.",
+        f"It is not revoked: it is valid until {ends:%Y-%m-%d}. To lock the client out:",
+        Command("pki revoke {}", client.name),
         "If the client is needed after all, issue a new certificate:",
         client.renewal.plus("--force"),
     )

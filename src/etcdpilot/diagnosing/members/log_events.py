@@ -94,12 +94,18 @@ def is_present_error(event: LogEvent, evidence: ClusterEvidence) -> bool:
     """
     if not (event.repeats_now and event.count >= REPEATED and is_after_starts(event, evidence)):
         return False
-    if event.entry == WITHOUT_REASON:
+    if event.entry == WITHOUT_REASON or is_locked_out_on_purpose(event, evidence):
         return False
     members = members_of(evidence)
     if not (members and all(standing(member, evidence).works for member in members)):
         return False
     return is_between_peers(event, evidence) or bool(refused_consumers(event, evidence))
+
+
+def is_locked_out_on_purpose(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """Tell whether a revoked certificate was refused. With a cluster file, the files of members and
+    consumers show if it is one of theirs, which an address does not."""
+    return event.entry == "revoked" and evidence.desired is not None
 
 
 def is_between_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
@@ -261,7 +267,7 @@ def can_cause(event: LogEvent, symptom: Finding, evidence: ClusterEvidence) -> b
     }
     running = {each.member for each in evidence.events if not each.is_over} - stopped
     running |= {x.name for x in evidence.members if standing(x, evidence).runs_in_vain}
-    if event.is_over or event.member in stopped:
+    if event.is_over or event.member in stopped or is_locked_out_on_purpose(event, evidence):
         return False
     if symptom.where == CLUSTER and len(running) < quorum_of(evidence).needed:
         return False

@@ -40,6 +40,7 @@ DEEDS = {
     "member update": "Changed the address of {0}",
     "migrate": "Migrated the cluster",
     "pki renew": "Renewed the certificates",
+    "pki revoke": "Revoked certificates",
     "pki rescue": "Replaced the certificates",
     "pki rotate-ca": "Advanced the CA rotation",
     "recover data": "Salvaged the data",

@@ -174,8 +174,9 @@ def files(question: HostQuery, facts: Answers, sums: dict[str, str]) -> Iterator
     for line in facts["file"]:
         in_hex, size, modified, owner, path = line.split(" ", 4)
         if stat.S_ISREG(int(in_hex, 16)) and path in sums:
-            mode, text = int(in_hex, 16) & 0o7777, text_of(texts.get(path, ""))
-            yield FileObservation(path, mode, owner, int(size), sums[path], text, float(modified))
+            mode = int(in_hex, 16) & 0o7777
+            file = FileObservation(path, mode, owner, int(size), sums[path], "", float(modified))
+            yield file.reading(base64.b64decode(texts.get(path, "")))
 
 
 def service(facts: Answers) -> ServiceObservation:

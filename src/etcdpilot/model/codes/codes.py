@@ -322,6 +322,18 @@ FINDINGS: dict[str, Explanation] = {
         "Copy the three files to the client, then run `etcdpilot pki delivered NAME`. Add `--in-place` if the client "
         "reads them where they were written. For a retired client: `etcdpilot pki forget NAME`.",
     ),
+    "TLS-023": Explanation(
+        "A member's revocation list is missing or damaged",
+        "The file that `client-crl-file` and `peer-crl-file` name is gone, or is not as etcdpilot wrote it.",
+        "etcd reads it for every TLS handshake. If it cannot, it refuses all new connections of clients and peers.",
+        "`etcdpilot repair` or `etcdpilot apply` writes it again. The member needs no restart.",
+    ),
+    "TLS-024": Explanation(
+        "A member still accepts revoked certificates",
+        "Its host was unreachable during `etcdpilot pki revoke`, or that command was interrupted.",
+        "Whoever has the key of a revoked certificate can still use this member.",
+        "`etcdpilot apply` gives it the list, and restarts it to end the open connections.",
+    ),
     "DNS-001": Explanation(
         "A DNS record is missing or wrong",
         "The SRV or address records that the members need for their first start do not match the cluster file.",

@@ -146,7 +146,8 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "Clients that have lost their access may still watch keys",
         "etcd checks permissions only when a watch begins. Some members have not started since access was taken "
         "away: the change was interrupted, or their restart would have cost the quorum.",
-        "A watch that was open before still receives all new values of its keys.",
+        "A watch that was open before still receives all new values of its keys. A connection with a revoked "
+        "certificate can also read and write.",
         "Run `etcdpilot apply` when all members are healthy. With one or two members, run `etcdpilot restart`, which "
         "interrupts the cluster. If you know that no such client is connected, run `etcdpilot upkeep run --only "
         "doctor` and `etcdpilot upkeep accept AUTH-008`.",

@@ -330,6 +330,27 @@ REFUSALS: dict[str, Explanation] = {
         "Every client that can connect could read and write all keys.",
         "Use other data, or pass `--without-auth` and enable authentication again afterwards.",
     ),
+    "REF-065": Explanation(
+        "The certificate is in use",
+        "A member, a consumer or etcdpilot itself has a certificate of that name, or its host could not be asked.",
+        "Revoking it would lock that one out.",
+        "Remove the member or the consumer first. Or run `etcdpilot pki renew`, and then `etcdpilot pki revoke NAME "
+        "--replaced`.",
+    ),
+    "REF-066": Explanation(
+        "The members would accept revoked certificates",
+        "etcdpilot does not issue their certificates, or the cluster file names a list of your own. Or it sets "
+        "`listen-client-http-urls`, with which etcd 3.4, 3.5 before 3.5.32 and 3.6 before 3.6.13 do not check "
+        "gRPC clients.",
+        "A certificate would be called revoked, and still work.",
+        "Upgrade etcd, or remove that option. With certificates of others, let their CA revoke them.",
+    ),
+    "REF-067": Explanation(
+        "The serial number of a certificate is not known",
+        "An earlier release has issued it without recording that, and its file is not where it was written.",
+        "A revocation list has only serial numbers, so the certificate stays valid.",
+        "Put the client's present certificate back where `etcdpilot pki client` wrote it, or run `etcdpilot pki rotate-ca`.",
+    ),
     # Keys and measurements
     "REF-050": Explanation(
         "The dashboard is read-only",

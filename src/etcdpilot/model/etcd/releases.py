@@ -150,6 +150,11 @@ def flaws_of(version: Version) -> tuple[Flaw, ...]:
     return tuple(flaw for flaw in FLAWS if flaw.touches(version))
 
 
+def bypasses_revocation_list(version: Version) -> bool:
+    """Tell whether a release has `CRL_BYPASS`. No release of 3.4 is known to have the fix."""
+    return version.line == (3, 4) or any(flaw.what == CRL_BYPASS for flaw in flaws_of(version))
+
+
 def lines_up_to(version: Version, target: Line) -> tuple[str, ...]:
     """Every minor release after this one, such as `3.4`: etcd cannot skip any."""
     return tuple(f"{target[0]}.{minor}" for minor in range(version.minor + 1, target[1] + 1))

@@ -55,6 +55,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.operations import OpenOperation
     from etcdpilot.model.state.rebuild_record import RebuildRecord
     from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.model.state.serials import ListFault
     from etcdpilot.model.unreachable import NoAnswer
 
 NOT_ASKED = Unknown("it was not asked")
@@ -329,6 +330,7 @@ class DesiredState:
     open_watches: OpenWatches | None = None  # of clients that have lost their access
     lacks_backup_of_new_cas: bool = False
     missing_snapshots: MissingSchedule | None = None  # the members have no login for them
+    list_faults: tuple[tuple[str, str, ListFault], ...] = ()  # member, path of its revocation list
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+from dataclasses import field, replace
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.model.spec.revocations import LIST_FILE, RevocationList
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +78,15 @@ class InstalledFile:
         return self.role.endswith("_key")
 
 
-Content = Text | LeafCertificate | LeafKey | AuthorityBundle | ProvidedFile | InstalledFile
+Content = (
+    Text
+    | LeafCertificate
+    | LeafKey
+    | AuthorityBundle
+    | RevocationList
+    | ProvidedFile
+    | InstalledFile
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,11 +113,19 @@ class FileObservation:
     sha256: str
     text: str = ""
     modified: float = 0.0  # seconds since 1970 by the host's clock; 0 if unknown
+    content: bytes = field(default=b"", repr=False)  # of a revocation list, in place of `text`
+    revoked: RevocationList | None = None  # what that has, unless it is damaged
 
     @classmethod
     def of(cls, path: str, mode: int, content: bytes, *, with_text: bool) -> FileObservation:
-        text = content.decode(errors="replace") if with_text else ""
-        return cls(path, mode, "", len(content), hashlib.sha256(content).hexdigest(), text)
+        file = cls(path, mode, "", len(content), hashlib.sha256(content).hexdigest())
+        return file.reading(content) if with_text else file
+
+    def reading(self, content: bytes) -> FileObservation:
+        """Add what was read from the file."""
+        if self.path.endswith(LIST_FILE):
+            return replace(self, content=content)
+        return replace(self, text=content.decode(errors="replace"))
 
 
 @dataclass(frozen=True, slots=True)

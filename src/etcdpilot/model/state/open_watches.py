@@ -20,11 +20,13 @@ class OpenWatches:
     """Says when access was last taken away, and which members have not started since.
 
     `processes` has the mark of the process that each of them had then, or an empty text if that
-    could not be read.
+    could not be read. `has_revoked`: certificates were revoked, whose open connections can still do
+    all that they could before.
     """
 
     since: datetime
     processes: tuple[tuple[str, str], ...]
+    has_revoked: bool = False
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -39,7 +41,7 @@ class OpenWatches:
     def without(self, started: Collection[str]) -> OpenWatches | None:
         """Return what is left once these members have started again, or None if nothing is."""
         left = tuple(each for each in self.processes if each[0] not in started)
-        return OpenWatches(self.since, left) if left else None
+        return OpenWatches(self.since, left, self.has_revoked) if left else None
 
 
 def how_to_end(voters: int) -> Remedy:

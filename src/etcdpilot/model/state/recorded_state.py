@@ -17,6 +17,7 @@ from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
+    from etcdpilot.model.spec.revocations import RevocationList
     from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore
     from etcdpilot.model.state.rollout import Rollout
 
@@ -175,12 +176,16 @@ class RecordedState:
     all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones
     rollout: Rollout | None = None  # a rolling change that is unfinished, or has failed
     has_open_operation: bool = False
+    revoked: RevocationList | None = None  # None: the members have no revocation list yet
 
     @property
     def former_ids(self) -> frozenset[str]:
         """The IDs of this cluster before restores. An interrupted restore may have recorded the
         present one already."""
         return frozenset(each.cluster_id for each in self.former) - {self.cluster_id, ""}
+
+    def is_revoked(self, certificate: CertificateFacts) -> bool:
+        return self.revoked is not None and self.revoked.has(certificate.serial)
 
     def authority(self, name: str) -> AuthorityKept | None:
         return next((kept for kept in self.authorities if kept.name == name), None)

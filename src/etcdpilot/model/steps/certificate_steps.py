@@ -1,11 +1,12 @@
-"""Steps that change certificate authorities and the certificate of etcdpilot itself."""
+"""Steps that change certificate authorities, revocation lists and etcdpilot's own certificate."""
 
 from typing import assert_never
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.rotation import RotationPhase
-from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, Trait
+from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,4 +95,23 @@ class AdvanceCaRotation(KeepsMembership):
                 assert_never(self.to)
 
 
-CertificateStep = CreateAuthorities | IssueOperatorCertificate | AdvanceCaRotation
+@dataclass(frozen=True, slots=True)
+class RevokeCertificates(OfMembers, KeepsMembership):
+    """Give running members a list with certificates that they still accept.
+
+    They refuse these from the next handshake on. Open connections end only with a restart.
+    """
+
+    members: tuple[str, ...]
+    revoked: RevocationList
+
+    traits = Trait.TAKES_ACCESS
+    effects = NO_EFFECT
+
+    def __str__(self) -> str:
+        return f"give {listed(self.members)} the new revocation list"
+
+
+CertificateStep = (
+    CreateAuthorities | IssueOperatorCertificate | AdvanceCaRotation | RevokeCertificates
+)

@@ -12,6 +12,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS, Wording
+from etcdpilot.model.spec.revocations import LIST_FILE
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.adoption_steps import MoveIntoService, TryServices
 from etcdpilot.model.steps.certificate_steps import (
@@ -126,6 +127,8 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
             return f"install the timer for snapshots on {listed(self.members)}"
         if all(name.endswith((".crt", ".key")) for name in names):
             return f"write the certificates of {listed(self.members)}"
+        if names == {LIST_FILE}:
+            return f"write the revocation list of {listed(self.members)}"
         if self.only_records:
             return f"record the ID of the cluster on {listed(self.members)}"
         return f"configure {listed(self.members)}"

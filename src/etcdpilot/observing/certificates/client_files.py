@@ -10,9 +10,10 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.state.recorded_state import ClientCopy, IssuedClient
+from etcdpilot.model.state.serials import KeyOwner, OwnedCertificate, Serials
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import CLIENT_CA
+from etcdpilot.state.records import CLIENT_CA, SERIALS
 
 LARGEST = 1 << 20
 
@@ -26,6 +27,26 @@ class SeenClient:
 
 def look_at_clients(state: StateFolder) -> tuple[SeenClient, ...]:
     return tuple(look_at_client(each, state) for each in issued_clients(state))
+
+
+def unrecorded_certificates(state: StateFolder) -> list[OwnedCertificate]:
+    """Return the clients' certificates that are missing in the record of serial numbers.
+
+    Only those whose files are still here have their serial number.
+    """
+    certificates = (state.read(SERIALS) or Serials(())).certificates
+    known = {each.fingerprint for each in certificates if each.serial}
+    unrecorded = []
+    for seen in look_at_clients(state):
+        owner = KeyOwner.of_client(seen.record.name)
+        for copy in seen.record.copies:
+            authority = copy.authority_key_id
+            certificate = OwnedCertificate(owner, "", copy.fingerprint, authority, copy.not_after)
+            if seen.facts and seen.facts.fingerprint == copy.fingerprint:
+                certificate = OwnedCertificate.of(owner, seen.facts)
+            if copy.fingerprint not in known:
+                unrecorded.append(certificate)
+    return unrecorded
 
 
 def look_at_client(client: IssuedClient, state: StateFolder) -> SeenClient:

@@ -112,8 +112,8 @@ def keys_to_seal(
 def operator_due(inputs: PlanningInput) -> str:
     """Say why etcdpilot's own client certificate must be reissued, or return an empty text.
 
-    It is due if it is missing, signed by another CA, not valid yet or in need of a renewal,
-    or if its CA bundle is outdated. It is never due unless etcdpilot issues it.
+    It is due if it is missing, signed by another CA, revoked, not valid yet or in need of a
+    renewal, or if its CA bundle is outdated. It is never due unless etcdpilot issues it.
     """
     recorded = inputs.recorded
     name = client_authority(inputs.wanted)
@@ -126,6 +126,8 @@ def operator_due(inputs: PlanningInput) -> str:
         return ""
     if own.authority_key_id != signer.facts.subject_key_id:
         return f"it was not signed by this cluster's {name}"
+    if recorded.is_revoked(own):
+        return "it is revoked"
     if is_postdated(own.not_before, inputs):
         return f"it is not valid before {time_text(own.not_before)}"
     if needs_renewal(own, signer.facts, inputs.now):
@@ -146,8 +148,8 @@ def due(
 ) -> str:
     """Say why a leaf certificate must be reissued, or return an empty text.
 
-    It is due if it is missing, signed by another CA, differs from `spec` in its names, lacks a
-    usage, or needs a renewal.
+    It is due if it is missing, signed by another CA, revoked, differs from `spec` in its names,
+    lacks a usage, or needs a renewal.
     """
     authority = recorded.authority(spec.authority)
     if observed is None:
@@ -156,6 +158,8 @@ def due(
         return f"the CA {spec.authority} is new"
     if observed.authority_key_id != authority.facts.subject_key_id:
         return f"it was not signed by this cluster's {spec.authority}"
+    if recorded.is_revoked(observed):
+        return "it is revoked"
     if missing := sorted(set(spec.hosts) - set(observed.hosts)):
         return f"it does not name {', '.join(missing)}"
     if surplus := sorted(set(observed.hosts) - set(spec.hosts)):

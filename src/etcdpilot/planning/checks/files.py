@@ -18,6 +18,7 @@ from etcdpilot.model.spec.files import (
     ProvidedFile,
     Text,
 )
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.checks.certificates import bundle_hash, due
 from etcdpilot.platforms.registry import platform_of
@@ -117,6 +118,8 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
             return on_host.sha256 != text.sha256
         case AuthorityBundle(authorities):
             return on_host.sha256 != bundle_hash(authorities, recorded)
+        case RevocationList() as revoked:
+            return on_host.revoked != revoked
         case ProvidedFile() as given:
             return not recorded.given.is_installed(given, on_host)
         case _:
@@ -167,7 +170,7 @@ def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]
     wanted = inputs.wanted
     initial = initial_cluster(wanted, inputs.recorded, formed=formed)
     for member, host in inputs.observed.with_hosts(wanted.members):
-        options = member_options(wanted, member, initial)
+        options = member_options(wanted, member, initial, inputs.recorded)
         yield from platform_of(wanted).option_refusals(member, host, options)
 
 

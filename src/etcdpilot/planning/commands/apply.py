@@ -27,6 +27,7 @@ from etcdpilot.planning.checks.given import (
     leaked_key_warnings,
 )
 from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
+from etcdpilot.planning.checks.revocations import unenforced_refusals
 from etcdpilot.planning.checks.scattered import new_address_refusals
 from etcdpilot.planning.checks.sources import source_refusals, source_warnings
 from etcdpilot.planning.checks.systems import read_only_refusals, unfit_system_refusals
@@ -147,6 +148,7 @@ def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | Non
         refusals += lifetimes.untrusted_refusals(inputs)
         refusals += unaccepted_peer_refusals(inputs)
         refusals += version_refusals(inputs)
+        refusals += unenforced_refusals(inputs)
     else:
         refusals += open_peer_refusals(inputs.wanted)
         refusals += source_refusals(inputs)

@@ -57,6 +57,7 @@ TABLE: dict[str, tuple[Admission, ...]] = {
     "recover password":   (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, ALLOW,  REFUSE),
     "backup schedule":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
     "pki renew":          (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "pki revoke":         (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE),
     "pki rotate-ca":      (REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE, REFUSE, GO_ON,  REFUSE),
     "pki rescue":         (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  REFUSE, GO_ON,  ALLOW),
     "restore":            (ALLOW,  ALLOW,  GO_ON,  GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW,  ALLOW),

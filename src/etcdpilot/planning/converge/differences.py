@@ -14,6 +14,7 @@ from etcdpilot.model.spec.files import (
     ProvidedFile,
     Text,
 )
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import Step, WriteFiles
@@ -61,6 +62,8 @@ def describe_file_change(
             return FileChange(member, file.path, f"changed: {path}")
         case AuthorityBundle() if not attributes_differ(file, on_host):
             return FileChange(member, file.path, "changed: the trusted CAs")
+        case RevocationList() if not attributes_differ(file, on_host):
+            return FileChange(member, file.path, "changed: the revoked certificates")
         case _ if attributes_differ(file, on_host):
             return FileChange(
                 member, file.path, f"was {attributes(on_host)}, becomes {attributes(file)}"

@@ -10,6 +10,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import Files, FileSpec
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
@@ -25,6 +26,7 @@ from etcdpilot.planning.checks.versions import install_steps, preparing_steps
 from etcdpilot.planning.converge import encryption, services
 from etcdpilot.planning.converge.drift import with_reverts
 from etcdpilot.planning.converge.members import leftovers, membership_steps, needs_binary, voting
+from etcdpilot.planning.converge.revocations import revoking_steps, without_lists
 from etcdpilot.platforms.registry import platform_of
 
 FILES_DIFFER = "the files on the host differ from the cluster file"
@@ -33,8 +35,8 @@ FILES_DIFFER = "the files on the host differ from the cluster file"
 def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Iterator[Step]:
     """Yield the steps from the present to the desired cluster. Each part makes the next safer:
 
-    1. Certificates are renewed, which needs no restart. With an expired certificate, a member that
-       restarts could not connect to its peers.
+    1. Certificates are revoked and renewed, which needs no restart. With an expired one, a member
+       that restarts could not connect to its peers.
     2. Stopped members start, with the release that they had. All later steps need a majority, and
        with every member back the cluster can afford that one of them restarts.
     3. Members join and leave while all others run as before.
@@ -63,6 +65,9 @@ def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Itera
 
     # 1. Renew certificates.
     yield from authority_steps(before)
+    revoking = tuple(revoking_steps(before))
+    yield from revoking
+    changes = without_lists(changes, revoking)
     renewed, changes = renewals_first(changes, before)
     renewed = renewed | renewals_of_leaving(before)
     if renewed:
@@ -110,15 +115,19 @@ def without_untouched_adopted(
 ) -> Files:
     """Drop the file changes of adopted members that can keep running with their own files.
 
-    They get ours only if they restart anyway, or cannot start with theirs.
+    They get ours only if they restart anyway, or cannot start with theirs. A revocation list is
+    always ours.
     """
-    return {
-        name: files
-        for name, files in changes.items()
-        if name in reasons
-        or not is_as_found(inputs.wanted, inputs.observed.reachable[name])
-        or cannot_start_as_found(inputs, name)
-    }
+    kept: Files = {}
+    for name, files in changes.items():
+        is_untouched = name not in reasons and is_as_found(
+            inputs.wanted, inputs.observed.reachable[name]
+        )
+        if not is_untouched or cannot_start_as_found(inputs, name):
+            kept[name] = files
+        elif lists := tuple(file for file in files if isinstance(file.content, RevocationList)):
+            kept[name] = lists
+    return kept
 
 
 def restarts_with_tls_migration(

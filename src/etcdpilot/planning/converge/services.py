@@ -263,7 +263,8 @@ def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, .
 def differing_options(inputs: PlanningInput, name: str) -> tuple[str, ...]:
     """Name the etcd options in which the running process differs from the cluster file."""
     wanted, member = inputs.wanted, inputs.wanted.member(name)
-    options = member_options(wanted, member, initial_cluster(wanted, inputs.recorded))
+    initial = initial_cluster(wanted, inputs.recorded)
+    options = member_options(wanted, member, initial, inputs.recorded)
     host = inputs.observed.reachable[name]
     running = platform_of(wanted).comparable_options(member, host, options)
     if is_as_found(wanted, host):

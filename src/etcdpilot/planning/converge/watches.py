@@ -13,6 +13,7 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.open_watches import OpenWatches, how_to_end
+from etcdpilot.model.steps.certificate_steps import RevokeCertificates
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import InstallBinaries, RestartMember, Step
@@ -93,14 +94,23 @@ def members_with_watches(
     names = set(earlier.members if earlier else ())
     membership = inputs.observed.membership
     for step in steps:
-        if isinstance(step, DisableAuthentication):
+        if isinstance(step, DisableAuthentication) and not is_revoking(inputs, steps):
             return []
         membership = step.after(membership)
+        if isinstance(step, RevokeCertificates):
+            names.update(step.members)
         if takes_access(step, inputs.wanted.auth):
             names = {name for name in membership.voters if may_run(name, membership, inputs)}
         if step.traits & (Trait.RESTARTS | Trait.STARTS):
             names -= {name for name in step.hosts if starts_anew(name, step, inputs)}
     return sorted(names & membership.voters)
+
+
+def is_revoking(inputs: PlanningInput, steps: Sequence[Step]) -> bool:
+    """Tell whether connections with revoked certificates are among those to end."""
+    earlier = inputs.recorded.open_watches
+    is_open = earlier is not None and earlier.has_revoked
+    return is_open or any(isinstance(step, RevokeCertificates) for step in steps)
 
 
 def may_run(name: str, membership: Membership, inputs: PlanningInput) -> bool:
@@ -154,8 +164,13 @@ def watch_warnings(
 ) -> Iterator[Advice]:
     """Name the members that the plan cannot restart, although their watches stay open."""
     if names := tuple(members_with_watches(inputs, steps, resumes=resumes)):
+        risk = "clients that have lost their access still receive the keys that they watch there"
+        if is_revoking(inputs, steps):
+            risk = (
+                "connections that revoked certificates have opened there can still read and write"
+            )
         yield Remedy(
-            f"{listed(names)} cannot be restarted now without a risk for the service. Until then, clients that "
-            "have lost their access still receive the keys that they watch there. This stays an open problem.",
+            f"{listed(names)} cannot be restarted now without a risk for the service. Until then, {risk}. "
+            "This stays an open problem.",
             how_to_end(len(inputs.wanted.members)),
         )

@@ -11,6 +11,7 @@ from itertools import chain
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.files import Text
+from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step, WriteFiles
@@ -46,17 +47,19 @@ from etcdpilot.planning.converge.returned import (
     returned_warnings,
     set_aside_steps,
 )
+from etcdpilot.planning.converge.revocations import rewriting_steps
 from etcdpilot.planning.converge.services import enable_steps
 
 
 def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
     """Plan to start those of these members that are down, with their files and their last release.
 
-    The plan is empty if all voters work. If certificates must be renewed first, or the members must
-    first meet at their old addresses, the plan for that is returned instead.
+    If all voters work, it only writes unreadable revocation lists: their members keep their open
+    connections with peers. If certificates must be renewed first, or the members must first meet at
+    their old addresses, the plan for that is returned instead.
     """
     if inputs.observed.membership.quorum.is_complete:
-        return plan_of(inputs)
+        return plan_of(inputs, rewriting_steps(inputs))
     if preliminary := preliminary_plan(inputs):
         return preliminary
     down = inputs.observed.membership.unusable
@@ -70,16 +73,21 @@ def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
     ]
     if any(map(writes_certificates, steps)):
         refusals += certificate_refusals(inputs)
-    plan = plan_of(inputs, steps if hosts else (), refusals, without=opt_outs_of_a_move(inputs))
+    plan = plan_of(
+        inputs,
+        steps if hosts else rewriting_steps(inputs),
+        refusals,
+        without=opt_outs_of_a_move(inputs),
+    )
     return with_differences(plan, inputs, steps)
 
 
 def writes_certificates(step: Step) -> bool:
-    """Tell whether a step writes a certificate or a key, which is any file but plain text."""
+    """Tell whether a step writes a certificate or a key, and not only text or a list."""
     if not isinstance(step, WriteFiles):
         return False
     files = chain.from_iterable(files_of_host for _, files_of_host in step.files)
-    return any(not isinstance(file.content, Text) for file in files)
+    return any(not isinstance(file.content, Text | RevocationList) for file in files)
 
 
 def certificate_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

@@ -295,6 +295,8 @@ async def observe_before_restore(context: ClusterContext, restore: Restore) -> P
     If the state has no identity yet, the input records no token, cluster ID or member IDs.
     """
     identity = context.state.identity()
+    if identity is None:
+        planning_input.begin_revocation_list(context)
     recorded = remember(
         context.state, identity or cluster_context.new_identity(context.wanted, restore.token)
     )

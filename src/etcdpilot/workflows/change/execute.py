@@ -87,6 +87,8 @@ async def execute(
             if next_change is None:
                 if not steps_done and not shows_empty:
                     dialog.show_plan(outcome.last)
+                if change.report is not None:
+                    await change.report(context)
                 return outcome
             change = replace(
                 next_change,

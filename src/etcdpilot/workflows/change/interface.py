@@ -109,6 +109,8 @@ class Change:
     then: NextStage | None = None
     # what the steps have not achieved, although the cluster is healthy after them
     shortfall: Shortfall | None = None
+    # tells what the last stage has achieved, while the cluster is still locked
+    report: Callable[[LockedContext], Awaitable[None]] | None = None
     limit: Limit = no_limit  # cuts down or refuses each plan, also those of later stages
     consent: Consent = NO_CONSENT
     basis: str | None = None  # the text to plan from, in place of that of the cluster file

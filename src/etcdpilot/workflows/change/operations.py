@@ -292,6 +292,7 @@ def plan_from_inputs(
     """Plan `apply`, and add the refusals and warnings that depend on files of this machine."""
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.planning.commands.apply import plan as apply_plan
+    from etcdpilot.planning.converge.revocations import unlisted_warnings
 
     full_plan = apply_plan(
         with_trusted_cas(context, inputs), context.waived, ends_watches=ends_watches
@@ -300,10 +301,11 @@ def plan_from_inputs(
     is_new_release = not inputs.recorded.formed or takes_snapshot
     warnings = [str(each) for each in context.warnings if is_new_release or each.path != RELEASE]
     schedule_warnings = (each.warning for each in missing_schedules(context.wanted, context.state))
+    unlisted = unlisted_warnings(inputs, (each.step for each in full_plan.steps))
     return replace(
         full_plan,
         refusals=(*full_plan.refusals, *source_refusals(context.wanted, full_plan)),
-        warnings=(*warnings, *schedule_warnings, *full_plan.warnings),
+        warnings=(*warnings, *schedule_warnings, *full_plan.warnings, *unlisted),
     )
 
 

@@ -11,12 +11,13 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import KEY_IS_OUTSIDE
+from etcdpilot.model.spec.revocations import EMPTY_LIST
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.passphrases import has_ca_passphrase
-from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, Identity
+from etcdpilot.state.records import IDENTITY, OPEN_WATCHES, REVOKED, Identity
 from etcdpilot.state.schedules import members_were_asked
 from etcdpilot.state.users import unusable_passwords
 from etcdpilot.workflows.change.lost_hosts import notice_returns
@@ -48,16 +49,19 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
     """
     from etcdpilot.observing.members.cluster import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
+    from etcdpilot.rendering.revocation_list import with_lists_to_read
     from etcdpilot.rendering.schedule import kept_schedules
+    from etcdpilot.workflows.change.revocation_records import with_whole_list
 
     recorded = recorded or remember_identity(context.identity)
     files = all_files(context.wanted, recorded)
     if context.shared_look is not None:
-        return PlanningInput(
-            context.wanted, context.shared_look, recorded, context.clock.now(), files
-        )
+        now = context.clock.now()
+        inputs = PlanningInput(context.wanted, context.shared_look, recorded, now, files)
+        return with_whole_list(context.state, inputs)
     extra_files = kept_schedules(context.wanted, recorded)
     to_read = {name: (*each, *extra_files.get(name, ())) for name, each in files.items()}
+    to_read = with_lists_to_read(context.wanted, to_read)
     observed = await observe(context.wanted, to_read, context.hosts, context.connection, recorded)
     last_used = last_certificates(context.wanted, observed)
     if await expect_http(context, observed) or last_used:
@@ -68,7 +72,7 @@ async def look(context: ClusterContext, recorded: RecordedState | None = None) -
     observed = await with_doubtful_data(context, observed)
     inputs = PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
     notice_returns(context, inputs)
-    return inputs
+    return with_whole_list(context.state, inputs)
 
 
 async def with_doubtful_data(context: ClusterContext, observed: Observation) -> Observation:
@@ -114,7 +118,10 @@ async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
 
     The token of a new cluster and the IDs of new members are kept in memory, until the user agrees.
     """
+    from etcdpilot.workflows.change.revocation_records import note_seen_certificates
+
     inputs = await look_with_consumers(context, record_identity(context))
+    note_seen_certificates(context.state, inputs)
     forget_ended_watches(context, inputs)
     return record_member_ids(context, await with_users_observed(context, inputs))
 
@@ -166,6 +173,7 @@ def record_identity(context: ClusterContext) -> RecordedState:
     if stored is None:
         token = wanted.token or f"{wanted.name}-{secrets.token_hex(16)}"
         identity = new_identity(wanted, token)
+        begin_revocation_list(context)
     elif stored.formed:
         identity = stored
     else:
@@ -173,6 +181,12 @@ def record_identity(context: ClusterContext) -> RecordedState:
     if identity != stored:
         context.state.assume(IDENTITY, identity)
     return with_provided(context, remember(context.state, identity))
+
+
+def begin_revocation_list(context: ClusterContext) -> None:
+    """Give a new cluster its list from the start, because adding one takes a rolling restart."""
+    if context.wanted.tls.issuer.issues_here and context.state.read(REVOKED) is None:
+        context.state.assume(REVOKED, EMPTY_LIST)
 
 
 def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedState:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     from etcdpilot.workflows.pki.ca_rotation import RotationProgress
     from etcdpilot.workflows.pki.certificates import Renewed
+    from etcdpilot.workflows.pki.revocation import Revocation
 
 MEBIBYTE = 2**20
 
@@ -210,6 +211,14 @@ def pki_rescue(*, new_ca: bool = False) -> Change:
     from etcdpilot.workflows.pki.certificates import rescue
 
     return rescue(new_authority=new_ca)
+
+
+def pki_revoke(
+    name: str, *, replaced: bool = False, show: Callable[[Revocation], None] = show_nothing
+) -> Change:
+    from etcdpilot.workflows.pki.revocation import Revoking
+
+    return Revoking(name, show, only_replaced=replaced).change()
 
 
 def pki_rotate_ca(

@@ -41,6 +41,7 @@ TABLE: dict[str, Builder] = {
     "member stop": changes.member_stop,
     "pki renew": changes.pki_renew,
     "pki rescue": changes.pki_rescue,
+    "pki revoke": changes.pki_revoke,
     "pki rotate-ca": changes.pki_rotate_ca,
     "recover data": partial(changes.recover_from_members, "recover data"),
     "recover password": changes.recover_password,

@@ -35,6 +35,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.commands.apply import plan as apply_plan
     from etcdpilot.planning.commands.rotation import lacks_backup_of_new_cas
     from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
+    from etcdpilot.planning.converge.revocations import list_faults
     from etcdpilot.planning.converge.schedule import missing_snapshots
     from etcdpilot.planning.converge.watches import open_watches
     from etcdpilot.releases.local_binaries import has_own_directory
@@ -71,6 +72,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         state_problem=(problem.what, problem.why, problem.advice) if problem else None,
         gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
         open_watches=open_watches(inputs),
+        list_faults=tuple(list_faults(inputs)),
         lacks_backup_of_new_cas=lacks_backup_of_new_cas(inputs.recorded),
         missing_snapshots=missing_snapshots(inputs, [each.step for each in plan.steps]),
     )

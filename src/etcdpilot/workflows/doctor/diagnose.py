@@ -255,11 +255,13 @@ async def observe_cluster(
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.planning.checks.stopped import stopped_members
     from etcdpilot.platforms.member_files import all_files
+    from etcdpilot.rendering.revocation_list import with_lists_to_read
     from etcdpilot.workflows.change.planning_input import (
         with_doubtful_data,
         with_provided,
         with_users_observed,
     )
+    from etcdpilot.workflows.change.revocation_records import with_whole_list
     from etcdpilot.workflows.doctor.edited_starts import edited_starts
 
     # What the state directory and the cluster file say.
@@ -268,6 +270,7 @@ async def observe_cluster(
     files = all_files(context.wanted, recorded)
     schedules = kept_schedules(context.wanted, recorded)
     files_to_read = {name: (*own, *schedules.get(name, ())) for name, own in files.items()}
+    files_to_read = with_lists_to_read(context.wanted, files_to_read)
     left = left_machines(context.wanted, context.state)
     leaving = context.wanted.former if recorded.former_ids else ()
 
@@ -294,6 +297,7 @@ async def observe_cluster(
     observed = as_observation(context.wanted.roster, evidence, hosts, recorded)
     observed = await with_doubtful_data(context, observed)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
+    inputs = with_whole_list(context.state.draft(), inputs)
     with without_waiting_again(evidence.members):
         inputs = await with_users_observed(context, inputs)
         auth = await compare_auth(context, inputs)

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from etcdpilot.applying.serials import keep_client_serials
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.certificate_rows import ISSUED
@@ -110,6 +111,7 @@ def changing_clients(chosen: SelectedCluster, command: str) -> Iterator[LockedSt
     """Lock the state. No host is changed, so the hosts are not locked."""
     with locked(StateFolder(chosen.state), command, SystemClock().now()) as state:
         before = watched_labels(state)
+        keep_client_serials(state, SystemClock().now())
         yield state
         if ended := before - watched_labels(state):
             end_problems_of(ended, state)

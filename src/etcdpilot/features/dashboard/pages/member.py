@@ -145,7 +145,9 @@ def options_of(name: str, cluster: WatchedCluster) -> tuple[str, dict[str, str]]
     wanted = cluster.context.wanted if cluster.context else None
     if wanted is not None and wanted.has_hosts and name in wanted.names and len(options) < 5:
         source = "From the cluster file."
-        rendered = member_options(wanted, wanted.member(name), InitialCluster("existing", "", ()))
+        inputs = cluster.diagnosis.inputs if cluster.diagnosis else None
+        initial, recorded = InitialCluster("existing", "", ()), inputs.recorded if inputs else None
+        rendered = member_options(wanted, wanted.member(name), initial, recorded)
         options = {key: value for key, value in rendered.items() if not is_bootstrap_only(key)}
     return source, {
         key: "hidden" if SECRET.search(key) else x for key, x in sorted(options.items())
