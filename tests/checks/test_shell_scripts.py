@@ -88,6 +88,9 @@ def rendered_scripts():
             yield consumer_commands.check_after_update(consumer, settings, restarted=False)
     yield patroni_commands.may_restart_command(patroni, "")
     yield patroni_commands.restart_command(patroni)
+    yield patroni_commands.stop_command(patroni)
+    yield patroni_commands.node_command(patroni, "")
+    yield patroni_commands.stop_postgres_command(patroni, "")
     for script in (patroni_commands.PAUSE, patroni_commands.RESUME):
         yield patroni_commands.patronictl(patroni, script)
 

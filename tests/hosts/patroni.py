@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +37,11 @@ KillMode=control-group
 ExecStart=/usr/bin/patroni {FILE}
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 """
+# Patroni asks for the members again after ten times the TTL: not during a test.
+LONG_LEASES = {"loop_wait": 1, "ttl": 120, "retry_timeout": 29}
+USUAL_TIMING = {"loop_wait": 2, "ttl": 30, "retry_timeout": 10}
+LIFE = "select pg_postmaster_start_time(), pg_is_in_recovery()"
+ROWS = "select count(*) from ledger"
 REST_CERTIFICATE = """\
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=patroni -days 2 \
     -addext subjectAltName={names} -passout pass:sesame -keyout rest.key -out rest.crt"""
@@ -54,14 +61,17 @@ def install(hosts: list[Host], folder: Path) -> None:
         host.run("systemctl daemon-reload")
 
 
-def configure(host: Host, etcd: dict[str, str]) -> None:
+def configure(
+    host: Host, etcd: dict[str, str] | None = None, timing: dict[str, int] = LONG_LEASES
+) -> None:
+    """Write Patroni's file. Without `etcd`, it has no section for that."""
     login = {"username": "postgres", "password": "secret"}
     pair = {"certfile": "/etc/patroni/rest.crt", "keyfile": "/etc/patroni/rest.key"}
     pair["keyfile_password"] = "sesame"
     settings: dict[str, Any] = {
         "scope": "main",
         "name": host.name,
-        "etcd3": etcd,
+        **({"etcd3": etcd} if etcd else {}),
         "restapi": {
             "listen": f"{host.address}:8008",
             "connect_address": f"{host.address}:8008",
@@ -71,8 +81,7 @@ def configure(host: Host, etcd: dict[str, str]) -> None:
         },
         "ctl": {"cacert": pair["certfile"], **pair},
         "bootstrap": {
-            # Patroni asks for the members again after ten times the TTL: not during a test.
-            "dcs": {"loop_wait": 1, "ttl": 120, "retry_timeout": 29},
+            "dcs": timing,
             "initdb": ["no-sync", {"auth": "trust"}, {"encoding": "UTF8"}],
         },
         "postgresql": {
@@ -111,3 +120,43 @@ def start(host: Host, *, as_replica: bool) -> None:
 
 def control(host: Host, words: str) -> str:
     return host.output_of(f"timeout 50 patronictl -c {FILE} {words}")
+
+
+def write(host: Host) -> bool:
+    """Tell whether PostgreSQL has accepted a row."""
+    statement = (
+        "create table if not exists ledger (n int); insert into ledger values (1) returning n"
+    )
+    return ask(host, statement) == "1"
+
+
+def switch_over(old: Host, new: Host) -> None:
+    until(lambda: control(old, "list -f tsv").count("running") == 2, 60)
+    control(old, f"switchover --leader {old.name} --candidate {new.name} --force")
+    until(lambda: write(new), 90)
+    until(lambda: ask(old, ROWS) == ask(new, ROWS), 90)
+
+
+@contextmanager
+def falling_behind(replica: Host, primary: Host) -> Iterator[None]:
+    """Keep a replica from streaming, and let it lack a write of the primary."""
+    away = "/home/postgres/libpqwalreceiver.so"
+    library = "/usr/lib/postgresql/15/lib/libpqwalreceiver.so"
+    replica.run(f"mv {library} {away}")
+    ask(primary, "select pg_terminate_backend(pid) from pg_stat_replication")
+    until(lambda: ask(primary, "select count(*) from pg_stat_replication") == "0", 60)
+    assert write(primary) and ask(replica, ROWS) != ask(primary, ROWS)
+    yield
+    replica.run(f"mv {away} {library}")
+
+
+def assert_in_service(primary: Host, replica: Host, *, timeline: int = 0) -> None:
+    """The primary has the lock, the replica has all its rows, and the failover is on. Each
+    promotion begins a timeline, so that number shows that there was no other."""
+    assert write(primary)
+    until(lambda: ask(replica, ROWS) == ask(primary, ROWS), 90)
+    assert ask(replica, LIFE).endswith("|t")
+    segment = ask(primary, "select pg_walfile_name(pg_current_wal_lsn())")
+    assert not timeline or segment.startswith(f"{timeline:08}")
+    assert f"{primary.name}\t{primary.address}\tLeader" in control(replica, "list -f tsv")
+    assert "pause" not in control(replica, "show-config")

@@ -1,4 +1,5 @@
-"""A real Patroni, with a primary and a replica, follows its cluster to other hosts."""
+"""A real Patroni, with a primary and a replica, follows its cluster to other hosts, and is left
+safe by a restore that cannot read one of them. `test_story_of_patroni.py` has the main path."""
 
 from __future__ import annotations
 
@@ -16,6 +17,7 @@ from lab.support.extent import only_long
 from lab.support.forking import ETCDPILOT
 from lab.support.waits import until
 from tests.hosts import patroni
+from tests.hosts.patroni import LIFE
 
 # Holds the command at the worst moment: the file has the new endpoints, and Patroni the old ones.
 HOLDING_SYSTEMCTL = """\
@@ -30,7 +32,6 @@ case "$*" in
 esac
 exec /usr/bin/systemctl "$@"
 """
-LIFE = "select pg_postmaster_start_time(), pg_is_in_recovery()"
 
 
 def running(lab: Lab, folder: Path, members: Sequence[Host]) -> Site:
@@ -103,6 +104,89 @@ def test_the_failover_stays_paused_while_the_primary_has_no_patroni(
     site.apply(timeout=400)
     assert "pause" not in patroni.control(replica, "show-config")
     assert [patroni.ask(node, LIFE) for node in nodes] == lives
+
+
+RESTORE = ("restore", "latest", "--yes", "--yes-i-mean", "prod")
+
+
+def after_switchover(lab: Lab, folder: Path) -> tuple[Site, Host, Host]:
+    """Return a cluster of one member, the former primary that its backup names, and the present."""
+    former, primary, member = lab.hosts
+    patroni.install([former, primary], folder)
+    site = Site(lab, folder / "site").init(member.address)
+    site.set_sections(
+        f"consumers:\n  - {{program: patroni, hosts: [{former.address}, {primary.address}]}}\n"
+    )
+    for node in (former, primary):
+        patroni.configure(node, timing=patroni.USUAL_TIMING)
+    site.apply()
+    patroni.start(former, as_replica=False)
+    patroni.start(primary, as_replica=True)
+    site.run("backup", "save")
+    patroni.switch_over(former, primary)
+    return site, former, primary
+
+
+def restore(site: Site) -> str:
+    said = site.run(*RESTORE, timeout=600).stdout
+    print(said)
+    return " ".join(said.split())
+
+
+@only_long
+@pytest.mark.timeout(1500)
+def test_no_replica_is_promoted_while_the_host_of_the_primary_cannot_be_read(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    """The restored leader key names the replica, which is behind."""
+    site, former, primary = after_switchover(three_hosts, tmp_path)
+    with patroni.falling_behind(former, primary):
+        rows = patroni.ask(primary, patroni.ROWS)
+        primary.listen_ssh_on(2222)
+        said = restore(site)
+        assert "No leader key was deleted" in said and "etcdpilot apply" in said
+        assert former.show("patroni", "ActiveState") == "inactive"
+        assert "not in service again" in site.run("doctor", code=None).stdout
+        until(lambda: primary.name in site.ctl("get", "/service/main/leader"), 90)
+        until(lambda: patroni.ask(primary, patroni.ROWS) == rows, 60)
+        assert patroni.ask(former, LIFE).endswith("|t")
+        primary.listen_ssh_on(22)
+        print(site.apply(timeout=600))
+    patroni.assert_in_service(primary, former)
+    assert site.has_nothing_to_do()
+
+
+@only_long
+@pytest.mark.timeout(1500)
+def test_the_primary_stops_before_the_leader_key_promotes_a_host_that_cannot_be_read(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    site, former, primary = after_switchover(three_hosts, tmp_path)
+    rows = patroni.ask(primary, patroni.ROWS)
+    former.listen_ssh_on(2222)
+    assert "was stopped too" in restore(site)
+    assert not primary.runs("postgres")
+    until(lambda: patroni.ask(former, LIFE).endswith("|f"), 90)
+    assert patroni.ask(former, patroni.ROWS) == rows
+    former.listen_ssh_on(22)
+    print(site.apply(timeout=600))
+    patroni.assert_in_service(former, primary)
+
+
+@only_long
+@pytest.mark.timeout(1500)
+def test_a_backup_keeps_the_last_primary_if_etcd_has_lost_all_its_data(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    """Nothing can be paused, and both hosts look like replicas."""
+    site, former, primary = after_switchover(three_hosts, tmp_path)
+    with patroni.falling_behind(former, primary):
+        rows = patroni.ask(primary, patroni.ROWS)
+        three_hosts.hosts[2].run("systemctl stop etcd && rm -rf /var/lib/etcd/member")
+        until(lambda: patroni.ask(primary, LIFE).endswith("|t"), 180)
+        restore(site)
+        assert patroni.ask(primary, patroni.ROWS) == rows
+    patroni.assert_in_service(primary, former, timeline=3)
 
 
 def kill_before_restart(site: Site, host: Host, words: list[str]) -> None:

@@ -1,7 +1,7 @@
 """Compares the simulated world itself with the cluster file, without asking etcdpilot."""
 
 from lab.generators.simulate.variants import PATRONI_HOST
-from lab.generators.simulate.world.patroni import why_not_served
+from lab.generators.simulate.world.patroni import read_pause, why_not_served
 
 
 def why_unhealthy(user):
@@ -64,7 +64,7 @@ def differences(user, document, store, group):
     if "consumers" in document:
         if why := why_not_served(user.site.stage.network, user.world.machines[PATRONI_HOST]):
             yield why
-        if user.world.is_paused:
+        if read_pause(user.world):
             yield "Patroni is still paused"
 
 

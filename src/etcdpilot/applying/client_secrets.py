@@ -22,9 +22,10 @@ async def update_secret(
     files: Sequence[FileToWrite],
     access: ConsumerAccess,
     context: StepContext,
+    seconds: float | None = None,
 ) -> None:
     """The Secret says that a restart is needed until all workloads are through, so an interrupted
-    step is repeated."""
+    step is repeated. A restored cluster has a new ID, with which they restart too."""
     host = SecretHost(consumer)
     changes: dict[str, bytes | None] = {posixpath.basename(x.path): x.data for x in files}
     if access.urls:
@@ -33,18 +34,20 @@ async def update_secret(
     for workload in host.secret.workloads:
         if context.lock is not None:
             await context.lock.require()
-        await host.roll(workload, digest)
-        await until_rolled(host, workload, context)
+        await host.roll(workload, f"{digest}-{context.recorded.cluster_id}")
+        await until_rolled(host, workload, context, seconds or ROLLOUT_SECONDS)
     await host.note_read()
 
 
-async def until_rolled(host: SecretHost, workload: str, context: StepContext) -> None:
+async def until_rolled(
+    host: SecretHost, workload: str, context: StepContext, seconds: float
+) -> None:
     def late(why: str) -> HostFailed:
         return HostFailed(
             host.consumer.title,
             f"{workload} has not restarted with the new Secret {host.secret}: {why}.",
-            why="Other consumers and the cluster were not changed after that.",
             remedy=Remedy(
+                "Other consumers and the cluster were not changed after that.",
                 "Find the cause, then run the same command again:",
                 host.secret.pods.kubectl("describe {}", workload),
                 "To go on without it, remove it from `workloads` in the cluster file.",
@@ -53,4 +56,4 @@ async def until_rolled(host: SecretHost, workload: str, context: StepContext) ->
 
     lack = partial(host.why_not_rolled, workload)
     show = context.showing(f"{workload}: {{}}")
-    await until(lack, context.clock, ROLLOUT_SECONDS, late=late, pause=0.5, show=show)
+    await until(lack, context.clock, seconds, late=late, pause=0.5, show=show)

@@ -10,6 +10,7 @@ from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.rendering.consumer_commands import check_command
 
 WORKS_SECONDS = 180.0
+RESTARTED_SECONDS = 45.0  # after a restore, when lost members may wait for their repair
 AGAIN_SECONDS = 0.5
 RESUME = (
     " When it works, also run "
@@ -19,15 +20,20 @@ RESUME = (
 
 
 async def until_it_works(
-    consumer: ConsumerSpec, host: ConsumerHost, check: str, context: StepContext
+    consumer: ConsumerSpec,
+    host: ConsumerHost,
+    check: str,
+    context: StepContext,
+    seconds: float | None = None,
 ) -> None:
     """HostFailed if it takes too long. The next program is not touched then."""
-    if why := await lasting_failure(consumer, host, check, WORKS_SECONDS, context):
+    if why := await lasting_failure(consumer, host, check, seconds or WORKS_SECONDS, context):
         raise HostFailed(
             consumer.title,
             f"{consumer.title} does not work after it was reloaded.",
-            why=f"{why}\nOther consumers and the cluster were not changed after that.",
-            remedy="Read the log of the consumer, and correct the cause. Then run the same command again. It checks this "
+            why=why,
+            remedy="Other consumers and the cluster were not changed after that.\n"
+            "Read the log of the consumer, and correct the cause. Then run the same command again. It checks this "
             "program first. If it does work, set a `check` of your own for it.\n"
             "To change the cluster before the consumer works, remove it from `consumers` in the "
             "cluster file." + (RESUME if consumer.pauses else ""),

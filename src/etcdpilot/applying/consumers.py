@@ -3,6 +3,7 @@ works."""
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 
 from etcdpilot.applying.certificates import files_of
@@ -12,7 +13,7 @@ from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.hosts.foreign.kubeadm_config import read_config, write_config
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed, SpecError, StalePlanError
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, LockLost, SpecError, StalePlanError
 from etcdpilot.model.spec.consumers import (
     RELOAD_NEEDED,
     RESTART_NEEDED,
@@ -40,13 +41,37 @@ from etcdpilot.rendering.consumer_trust import combined_text
 from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.rendering.patroni_commands import may_restart_command, restart_command
 from etcdpilot.state.clients import forget_clients
+from etcdpilot.state.consumer_restarts import note_outcome
 from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
 
 PAUSED_SECONDS = 30.0  # Patroni looks for a pause every 10 s
 
 
-async def update(step: UpdateConsumer, context: StepContext) -> None:
+@contextmanager
+def leaving_on_failure(title: str, context: StepContext) -> Iterator[None]:
+    """Record a consumer's failure for `apply` and `doctor`, and let the plan go on."""
+    try:
+        yield
+    except LockLost:
+        raise
+    except EtcdpilotError as error:
+        note_outcome(context.state, title, error.summary)
+        context.problems.append(error.summary)
+
+
+async def update(step: UpdateConsumer, context: StepContext, seconds: float | None = None) -> None:
+    """Write a consumer's files, let it read them, and wait up to so many `seconds` until it works.
+
+    That also ends what a restore has owed it.
+    """
+    await write_and_reload(step, context, seconds)
+    note_outcome(context.state, step.consumer)
+
+
+async def write_and_reload(
+    step: UpdateConsumer, context: StepContext, seconds: float | None
+) -> None:
     """The file `waiting` is there until the program works, so that an interrupted step is
     repeated."""
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
@@ -59,7 +84,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> None:
         from etcdpilot.applying.client_secrets import update_secret
 
         access = access_in(step, consumer, await look_at_secret(consumer), context)
-        await update_secret(consumer, files, access, context)
+        await update_secret(consumer, files, access, context, seconds)
         return
     async with open_consumer(consumer) as host:
         observed = await look_at_files(consumer, host)
@@ -81,6 +106,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> None:
             return
         if not await host.why_not(stopped_command(consumer)):
             await host.remove(consumer.waiting)
+            context.show_wait(f"{consumer.title} is stopped, and stays so")
             return
         settings = changed[0].data.decode(errors="surrogateescape") if changed else settings
         if step.restarts and consumer.pauses:
@@ -92,7 +118,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> None:
         else:
             await host.do("reloading it", reload_command(consumer, settings_changed=bool(changed)))
         check = check_after_update(consumer, settings, restarted=step.restarts)
-        await until_it_works(consumer, host, f"export SINCE={since}\n{check}", context)
+        await until_it_works(consumer, host, f"export SINCE={since}\n{check}", context, seconds)
         await host.remove(consumer.waiting)
 
 

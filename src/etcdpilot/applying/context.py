@@ -77,6 +77,7 @@ class StepContext:
     compacted: set[str] = field(default_factory=set)  # members that have finished a compaction
     save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
     compared: ComparedVoters = field(default_factory=ComparedVoters)  # by the gate, or meanwhile
+    is_repair: bool = False  # then a consumer that fails must not hold up the members
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 

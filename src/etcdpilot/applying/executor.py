@@ -34,8 +34,11 @@ from etcdpilot.model.steps.certificate_steps import (
     RevokeCertificates,
 )
 from etcdpilot.model.steps.consumer_steps import (
+    HoldPatroni,
     PauseFailover,
     RenewClients,
+    RestartConsumer,
+    RestartPatroni,
     ResumeFailover,
     UpdateConsumer,
     UpdateKubeadm,
@@ -273,6 +276,10 @@ class StepExecutor(StepContext):
                 return failover.pause(step, self)
             case ResumeFailover():
                 return failover.resume(step, self)
+            case HoldPatroni() | RestartPatroni() | RestartConsumer():
+                from etcdpilot.applying.consumer_restarts import carry_out
+
+                return carry_out(step, self)
             case RenewClients():
                 return clients.renew_clients(step, self)
             case _ if isinstance(step, UserStep):

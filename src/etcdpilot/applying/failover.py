@@ -25,24 +25,33 @@ from etcdpilot.state.paused import note_paused, note_resumed, paused_programs
 
 
 async def pause(step: PauseFailover, context: StepContext) -> None:
-    """One host of each program is enough. If none can be reached, or Patroni does not run there
-    or has lost etcd, the members restart without a pause."""
+    """Pause each program. If that fails, only a repair goes on: etcd comes first then."""
     for program in step.programs:
-        for consumer in hosts_of(program, context):
-            async with open_consumer(consumer) as host:
-                try:
-                    why = await why_not_running(consumer, host, await host.clock() - LOST_SECONDS)
-                except HostFailed as error:
-                    why = error.why or error.what
-                if REJECTS in why:
-                    raise not_paused(consumer, why)
-                if why:
-                    context.show_wait(
-                        f"{consumer.title} is not paused: {why.splitlines()[-1].removeprefix('> ')}"
-                    )
-                    continue
+        try:
+            await pause_program(program, context)
+        except HostFailed as error:
+            if not context.is_repair:
+                raise
+            context.problems.append(error.summary)
+
+
+async def pause_program(program: str, context: StepContext) -> None:
+    """One host is enough. If none can be reached, or Patroni does not run there or has lost etcd,
+    the members restart without a pause."""
+    for consumer in hosts_of(program, context):
+        async with open_consumer(consumer) as host:
+            try:
+                why = await why_not_running(consumer, host, await host.clock() - LOST_SECONDS)
+            except HostFailed as error:
+                why = error.why or error.what
+            if REJECTS in why:
+                raise not_paused(consumer, why)
+            if not why:
                 await pause_from(host, consumer, context)
-                break
+                return
+            context.show_wait(
+                f"{consumer.title} is not paused: {why.splitlines()[-1].removeprefix('> ')}"
+            )
 
 
 async def pause_from(host: ConsumerHost, consumer: ConsumerSpec, context: StepContext) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying import root_password
 from etcdpilot.applying.consumer_checks import check_since, lasting_failure
+from etcdpilot.applying.patroni_keys import lease_age
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
@@ -37,6 +38,7 @@ from etcdpilot.model.steps.user_steps import (
 )
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_commands import stopped_command
+from etcdpilot.rendering.consumer_settings import patroni_identity
 from etcdpilot.state.clients import forget_clients, issued_clients
 from etcdpilot.state.records import OPEN_WATCHES
 from etcdpilot.state.users import (
@@ -289,6 +291,7 @@ async def enable(step: EnableAuthentication, context: StepContext) -> None:
     await context.reconnect()  # without TLS, from now on with the password of root
     programs = [each for each in context.wanted.consumers if each.title in step.programs]
     running = await working(programs)
+    leased = await with_leases([each for each, _ in running], context)
     note_checked(context.state, checked=False)
     try:
         await auth_of(context).enable()  # may succeed even if its answer is lost
@@ -296,10 +299,13 @@ async def enable(step: EnableAuthentication, context: StepContext) -> None:
         await require_listed_administrators(context)
         await require_access(context)
         if running:
+            enabled_at = context.clock.monotonic()
             context.show_wait(
                 f"waiting until {listed(tuple(each.title for each, _ in running))} can use etcd"
             )
-            await asyncio.gather(*(require_works(each, since, context) for each, since in running))
+            checks = (require_works(each, since, context) for each, since in running)
+            await asyncio.gather(*checks)
+            await asyncio.gather(*(require_renewal(*each, enabled_at, context) for each in leased))
     except BaseException:
         await asyncio.shield(disable_again(context))
         raise
@@ -375,14 +381,50 @@ async def require_works(consumer: ConsumerSpec, since: int, context: StepContext
         since = since if is_own or consumer.program is Program.PATRONI else 0
         check = await check_since(since, consumer, host)
         if why := await lasting_failure(consumer, host, check, STILL_WORKS_SECONDS, context):
-            raise HostFailed(
-                consumer.title,
-                f"{consumer.title} lost its access to etcd, so authentication was disabled again.",
-                why=why,
-                remedy=f"Perhaps the roles of the user {consumer.etcd_user} do not permit all keys that the "
-                "program uses, or the consumer has not read its new settings. Correct that, then run the "
-                "same command again.",
-            )
+            raise access_lost(consumer, why)
+
+
+async def with_leases(
+    programs: list[ConsumerSpec], context: StepContext
+) -> list[tuple[ConsumerSpec, str]]:
+    """Return each Patroni that has a member key with a lease, and that key."""
+    found = []
+    for consumer in (each for each in programs if each.is_patroni_on_host):
+        async with open_consumer(consumer) as host:
+            files = await host.look((consumer.file,), (consumer.file,))
+        name, prefix = patroni_identity(files[0].text if files else "")
+        key = f"{prefix}/members/{name}"
+        if name and prefix and await lease_age(key, context) is not None:
+            found.append((consumer, key))
+    return found
+
+
+async def require_renewal(
+    consumer: ConsumerSpec, key: str, enabled_at: float, context: StepContext
+) -> None:
+    """HostFailed unless this Patroni renews the lease of its key, and so of its leader lock.
+
+    Its REST API cannot tell: it counts a look into its own cache as an answer of etcd.
+    """
+    deadline = context.clock.monotonic() + STILL_WORKS_SECONDS
+    while (now := context.clock.monotonic()) < deadline:
+        age = await lease_age(key, context)
+        if age is not None and age < now - enabled_at:
+            return
+        context.show_wait(f"waiting until {consumer.title} renews its lease")
+        await context.clock.sleep(0.5)
+    raise access_lost(consumer, f"It has not renewed the lease of {key}.")
+
+
+def access_lost(consumer: ConsumerSpec, why: str) -> HostFailed:
+    return HostFailed(
+        consumer.title,
+        f"{consumer.title} lost its access to etcd, so authentication was disabled again.",
+        why=why,
+        remedy=f"Perhaps the roles of the user {consumer.etcd_user} do not permit all keys that the "
+        "program uses, or the consumer has not read its new settings. Correct that, then run the "
+        "same command again.",
+    )
 
 
 async def disable_again(context: StepContext) -> None:

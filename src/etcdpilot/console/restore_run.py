@@ -206,7 +206,7 @@ class RestoreRun:
         if self.call.prints_text:
             completed = restore.completed_restore(cluster.state)
             last_task = lost_site.closing_advice(cluster)
-            print_ending(cluster.wanted, completed, last_task, shows_details=self.details)
+            print_ending(cluster, completed, last_task, shows_details=self.details)
 
     def print_nothing_to_do(self, cluster: SelectedCluster, last: Restore) -> None:
         """Say that the last restore is complete, and how to undo it if that was never shown."""
@@ -214,7 +214,7 @@ class RestoreRun:
         text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
         if ways_back := restore.take_unshown_ways_back(cluster.state):
             document["way_back"] = [way_back_document(way_back) for way_back in ways_back]
-            tasks = tasks_text(tasks_after_restore(cluster.wanted, last))
+            tasks = tasks_text(tasks_after_restore(cluster, last))
             text += f"\n{way_back_text(ways_back)}\n\n{tasks}"
         self.call.print_result(document, text)
 

@@ -135,6 +135,17 @@ def unfinished_operations(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding(UNFINISHED_OPERATION, severity, CLUSTER, what, why, remedy, about=about)
 
 
+def consumers_left(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report the consumers that a restore has stopped, or could not restart."""
+    desired = evidence.desired
+    if desired is None or desired.is_changing or desired.restoring:
+        return
+    for what, why, remedy in desired.consumers_left:
+        yield Finding(
+            UNFINISHED_OPERATION, Severity.WARNING, CLUSTER, what, why, remedy, about=what
+        )
+
+
 def new_cas_without_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a replacement of the CAs that has ended before its backup."""
     desired = evidence.desired
@@ -355,6 +366,7 @@ RULES = (
     differs,
     unfinished_operations,
     new_cas_without_backup,
+    consumers_left,
     watches_without_access,
     backups,
     backup_stores,

@@ -243,6 +243,11 @@ class ConsumerHost:
         """Run a command line. HostFailed with its output if it fails."""
         await self.runner.run(doing, RUN_LINE, line, patience=COMMAND_SECONDS)
 
+    async def output_of(self, doing: str, line: str) -> str:
+        """Run a command line that changes nothing, and return what it prints."""
+        printed = await self.runner.run(doing, RUN_LINE, line, changes=False)
+        return printed.decode(errors="replace")
+
     async def why_not(self, line: str) -> str:
         """Empty if the command line succeeds; otherwise what it printed. Each line is marked,
         because the user of the program may have chosen it."""

@@ -74,6 +74,8 @@ def remember(state: StateFolder, identity: records.Identity) -> RecordedState:
         members_back_up=state.read(records.SCHEDULES).members,
         stops=recorded_stops(state),
         paused=paused_programs(state),
+        consumer_restarts=state.read(records.CONSUMER_RESTARTS),
+        is_rehearsal=bool(state.read(records.REHEARSAL)),
         all_authorities=all_authorities(state),
         is_between_clusters=begun(state) is not None,
         rollout=rollout if rollout and rollout.cluster_id == identity.cluster_id else None,

@@ -78,7 +78,7 @@ def verify_source_blocking(
     members must have. Raise Refused if a check fails.
     """
     identity = identity_of_file(path)
-    live = LiveRecords(REGISTRY_PREFIX, PATRONI)
+    live = LiveRecords(REGISTRY_PREFIX, (*PATRONI, PATRONI_LEADER))
     verdict = verify_with_progress(path, name, terms, live)
     require_sound(verdict, name, terms)
     live.finish()
@@ -92,6 +92,7 @@ def verify_source_blocking(
             highest = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
             bump = highest + BUMP - newest_record(database) if floor.raises else 0
             keys_hash = hash_after_restore(database, live, bump, by_etcd=floor.by_etcd)
+            programs = programs_in(database, live)
             is_full = any(alarm.kind is AlarmKind.NOSPACE for alarm in tables.alarms)
             compacted_size = size_without_history(database) if is_full else 0
     except Corrupt as error:
@@ -110,7 +111,7 @@ def verify_source_blocking(
         alarms=tuple(dict.fromkeys(alarm_name(alarm) for alarm in tables.alarms)),
         auth_enabled=tables.auth_enabled,
         etcd=progress.storage_version or progress.cluster_version,
-        programs=Programs(patroni=patroni_scopes(live.with_suffix), kubernetes=live.has_prefix),
+        programs=programs,
         seen=highest,
         bump=bump,
         auth=stored_auth(tables),
@@ -293,6 +294,17 @@ async def require_unchanged(source: RestoreSource) -> None:
 
 
 PATRONI = (b"/initialize", b"/config")  # written when a Patroni cluster is created, and kept
+PATRONI_LEADER = b"/leader"
+
+
+def programs_in(database: BoltFile, live: LiveRecords) -> Programs:
+    """Find the keys of Kubernetes and Patroni in a snapshot, and the names in its leader keys."""
+    scopes = patroni_scopes(live.with_suffix)
+    leaders = []
+    for scope in scopes:
+        if leader := live.value_in(database, scope.encode() + PATRONI_LEADER):
+            leaders.append((scope, leader.decode(errors="replace")))
+    return Programs(scopes, live.has_prefix, tuple(leaders))
 
 
 def patroni_scopes(live: Collection[bytes]) -> tuple[str, ...]:

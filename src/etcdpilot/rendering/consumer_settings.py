@@ -158,6 +158,16 @@ def read_patroni(text: str) -> ConsumerAccess:
     return found
 
 
+def patroni_identity(text: str) -> tuple[str, str]:
+    """The name of this Patroni, and the prefix of its cluster's keys. Empty if not given."""
+    document = document_or_empty(text)
+    name, scope, group = at(document, "name"), at(document, "scope"), at(document, "citus", "group")
+    parts = (text_at(document, "namespace") or "service", scope, group)
+    path = "/".join(str(part) for part in parts if part is not None)
+    prefix = re.sub("/+", "/", f"/{path}").rstrip("/")
+    return ("" if name is None else str(name)), ("" if scope is None else prefix)
+
+
 def with_port(host: str, port: object) -> str:
     return host if re.search(r":\d+$", host) else f"{host}:{port}"
 

@@ -107,12 +107,12 @@ PAUSE = 'said=$(control 130 pause --wait 2>&1); is_paused || { echo "$said" >&2;
 RESUME = 'said=$(control 130 resume --wait 2>&1); ! is_paused || { echo "$said" >&2; exit 1; }'
 CONNECTS = "read_config"  # a new connection, with the settings and files that are there now
 
-# A paused Patroni leaves PostgreSQL running, and does not start it either. So for this one restart,
+# A paused Patroni leaves PostgreSQL running, and does not start it either. So for this one action,
 # systemd may end only Patroni, whatever the unit says, and must keep the directory with the socket.
 # That is not possible if the unit runs a container or a script around Patroni.
-RESTART = r"""main=$(systemctl show --value -p MainPID -- {unit}.service) || exit
+ONLY_PATRONI = r"""main=$(systemctl show --value -p MainPID -- {unit}.service) || exit
 if [ "$main" != 0 ] && ! grep -Eqx 'patroni.*|python.*' "/proc/$main/comm"; then
-    echo "The main process of {unit}.service is $(cat "/proc/$main/comm"), so its restart could stop PostgreSQL." >&2
+    echo "The main process of {unit}.service is $(cat "/proc/$main/comm"), so its {action} could stop PostgreSQL." >&2
     echo 'In the cluster file, set restart: to a command that restarts only Patroni.' >&2
     exit 1
 fi
@@ -121,8 +121,42 @@ file=$folder/zz-etcdpilot.conf
 trap 'rm -f -- "$file"; rmdir -- "$folder" 2>/dev/null; systemctl daemon-reload' EXIT
 umask 022
 mkdir -p -- "$folder" &&
-    printf '%s\n' '[Service]' KillMode=process RuntimeDirectoryPreserve=yes ExecStop= ExecStopPost= >"$file" &&
-    systemctl daemon-reload && systemctl restart -- {unit}.service"""
+    printf '%s\n' '[Service]' KillMode=process RuntimeDirectoryPreserve=yes ExecStop= ExecStopPost= {more} >"$file" &&
+    systemctl daemon-reload && systemctl {action} -- {unit}.service"""
+
+# Outside a pause, Patroni stops PostgreSQL when it is asked to end. Without etcd, it first retries
+# its requests for a long time. It has no state of its own that a kill could damage.
+AT_ONCE = "KillSignal=SIGKILL SuccessExitStatus=SIGKILL"
+# Tells that stop from one by the user, also if the state directory is lost. A reboot ends both.
+STOP_MARK = "/run/etcdpilot-{unit}.stopped"
+
+# The user of Patroni may be able to edit its settings. So the programs that they name run with the
+# rights of that user.
+POSTGRES = """\
+user=$(systemctl show --value -p User -- {unit}.service 2>/dev/null) || user=
+[ -n "$user" ] || user=$(stat -c %U -- {file})
+data={data} programs={programs}
+postgres() {{
+    tool=$programs$1
+    shift
+    set -- env LC_ALL=C LANGUAGE= "$tool" -D "$data" "$@"
+    if [ "$(id -u)" = 0 ]; then runuser -u "$user" -- "$@"; else "$@"; fi
+}}
+cd /
+"""
+NODE = """\
+echo "unit: $(systemctl is-active -- {unit}.service)"
+[ ! -e {mark} ] || echo 'stopped by etcdpilot: yes'
+[ -n "$data" ] || exit 0
+[ -e "$data/global/pg_control" ] || {{ [ -e "$data" ] && [ ! -x "$data" ]; }} || echo 'data: none'
+for name in standby.signal recovery.conf backup_label; do
+    [ ! -e "$data/$name" ] || echo 'standby: yes'
+done
+! postgres pg_ctl status >/dev/null 2>&1 || echo 'postgres: runs'
+postgres pg_controldata 2>/dev/null || :"""
+TELLS = 'print("api:", json.dumps(said))'
+# A fast shutdown sends the rest of the WAL to the replicas.
+STOP_POSTGRES = "postgres pg_ctl stop -m fast -t 30 || postgres pg_ctl stop -m immediate"
 
 
 def patronictl(consumer: ConsumerSpec, script: str) -> str:
@@ -145,7 +179,49 @@ def may_restart_command(consumer: ConsumerSpec, settings: str) -> str:
 
 
 def restart_command(consumer: ConsumerSpec) -> str:
-    return consumer.restart or RESTART.format(unit=consumer.unit)
+    return consumer.restart or ONLY_PATRONI.format(unit=consumer.unit, action="restart", more="")
+
+
+def stop_command(consumer: ConsumerSpec) -> str:
+    """Stops Patroni at once, and leaves PostgreSQL as it is."""
+    stop = ONLY_PATRONI.format(unit=consumer.unit, action="stop", more=AT_ONCE)
+    return f"touch -- {stop_mark(consumer)}\n{stop}"
+
+
+def stop_mark(consumer: ConsumerSpec) -> str:
+    return shlex.quote(STOP_MARK.format(unit=consumer.unit))
+
+
+def start_command(consumer: ConsumerSpec) -> str:
+    """Starts a Patroni that `stop_command` has stopped. Any other is restarted or reloaded."""
+    if consumer.can_stop:
+        start = ONLY_PATRONI.format(unit=consumer.unit, action="start", more="")
+        return f"{start} && rm -f -- {stop_mark(consumer)}"
+    return consumer.restart or consumer.reload
+
+
+def node_command(consumer: ConsumerSpec, settings: str) -> str:
+    """Prints `name: value` lines: the answer of the REST API, and PostgreSQL's control data."""
+    own_answer = asking(consumer, settings, TELLS)
+    files = NODE.format(unit=consumer.unit, mark=stop_mark(consumer))
+    return f"{own_answer}\n{with_postgres(consumer, settings, files)}"
+
+
+def stop_postgres_command(consumer: ConsumerSpec, settings: str) -> str:
+    return with_postgres(consumer, settings, STOP_POSTGRES)
+
+
+def with_postgres(consumer: ConsumerSpec, settings: str, script: str) -> str:
+    """Gives a script the data directory, and a function that runs PostgreSQL's programs on it."""
+    document = document_or_empty(settings)
+    programs = text_at(document, "postgresql", "bin_dir")
+    prelude = POSTGRES.format(
+        unit=consumer.unit,
+        file=shlex.quote(consumer.file),
+        data=shlex.quote(text_at(document, "postgresql", "data_dir")),
+        programs=shlex.quote(programs and f"{programs}/"),
+    )
+    return prelude + script
 
 
 def asking(consumer: ConsumerSpec, settings: str, judgement: str) -> str:

@@ -18,6 +18,7 @@ from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.spec.revocations import RevocationList
+from etcdpilot.model.state.consumer_restarts import ConsumerRestarts
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
@@ -252,6 +253,10 @@ RESTORE = Record[Restore | None](
     "restore.json", Restore, None, if_damaged=damaged_operation, tagged=True
 )
 ROTATION = Record[Rotation | None]("rotation.json", Rotation, None, if_damaged=damaged_operation)
+# The consumers that a restore has stopped, or could not restart.
+CONSUMER_RESTARTS = Record(
+    "consumer-restarts.json", ConsumerRestarts, ConsumerRestarts(), if_damaged=None
+)
 # Only earlier releases have written these.
 BEING_DESTROYED = file_record("being-destroyed")
 PAUSED = Record[tuple[str, ...]]("paused.json", tuple[str, ...], (), if_damaged=None)

@@ -118,7 +118,9 @@ def test_coredns_answers_from_current_data_while_members_and_certificates_change
         cluster.run("apply", "--yes")
         there = names.file.read_text()
         assert f"127.0.0.1:{client}" in there and f"127.0.0.1:{cluster.ports[0][0]}" not in there
-        cluster.run("pki", "rotate-ca" if LONG else "renew", "--yes")
+        said = cluster.run("pki", "rotate-ca" if LONG else "renew", "--yes").out
+        # Its certificate from `pki client` is the consumer's, and is renewed only as that.
+        assert "renew the certificate of coredns in" not in said and "not where" not in said
         put_address(cluster, "10.0.0.2")
         names.wait_for("10.0.0.2")
         if "missing content-type field" in names.log.read_text():
@@ -215,30 +217,3 @@ def test_patroni_keeps_its_primary_when_authentication_is_enabled_and_disabled(
     cluster.edit("enabled: true", "enabled: false")
     assert "disable authentication" in cluster.run("apply", "--yes").out
     assert not demotions(primary)
-
-
-@needs_patroni
-@pytest.mark.skipif(not LONG, reason="needs a replica: only with ETCDPILOT_LONG=1")
-def test_patroni_keeps_its_present_primary_if_a_restore_is_prepared_as_it_says(
-    cluster: Cluster, nodes: list[Patroni]
-) -> None:
-    """When the backup was saved, the other node was the primary."""
-    cluster.run("backup", "save")
-    nodes[0].control("switchover", "--leader", "pg0", "--candidate", "pg1", "--force")
-    nodes[1].wait_for("primary")
-    nodes[0].wait_for("replica")
-    with Writer(nodes[1]) as writer:
-        nodes[1].control("pause", "--wait")
-        for node in nodes:
-            node.stop_patroni()
-        said = cluster.run("restore", "latest", "--yes")
-        delete = "etcdpilot ctl -- del /service/main/leader"
-        assert delete in said.out + said.err
-        cluster.run(*delete.split()[1:])
-        for node, role in ((nodes[1], "primary"), (nodes[0], "replica")):
-            node.start()
-            node.wait_for(role)
-        if nodes[1].status().get("pause"):
-            nodes[1].control("resume", "--wait")
-    assert not writer.errors and writer.rows
-    nodes[1].wait_for("primary", seconds=10)

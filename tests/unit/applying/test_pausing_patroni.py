@@ -66,6 +66,8 @@ class Machine:
             clock=SystemClock(),
             recorded=RECORDED,
             show_wait=print,
+            is_repair=False,
+            problems=[],
         )
 
     def configure(self, text: str) -> None:
@@ -167,3 +169,10 @@ def test_if_patroni_cannot_be_paused_no_member_stops_and_nothing_is_left_to_resu
         machine.pause()
     assert "patronictl was not found" in refused.value.why
     assert machine.recorded == ()
+
+
+def test_a_repair_goes_on_if_patroni_cannot_be_paused(machine: Machine) -> None:
+    (machine.folder / "broken").touch()
+    machine.context.is_repair = True
+    machine.pause()
+    assert "could not be paused" in machine.context.problems[0]

@@ -105,6 +105,9 @@ def test_programs_are_recognised_by_their_live_keys(tmp_path):
     puts = [(key, b"") for key in keys]
     programs = judged(snapshot_with(tmp_path / "a.db", puts)).programs
     assert programs == Programs(patroni=("/batman",), kubernetes=True)
+    leaders = [(b"/batman/leader", b"former"), (b"/batman/leader", b"last")]
+    programs = judged(snapshot_with(tmp_path / "c.db", puts + leaders)).programs
+    assert programs.patroni_leaders == (("/batman", "last"),)
     deletions = [(key, None) for key in keys[2:]]
     assert judged(snapshot_with(tmp_path / "b.db", puts + deletions)).programs == Programs()
 

@@ -20,7 +20,12 @@ from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan
 from etcdpilot.planning.commands.up import start_plan
-from etcdpilot.planning.converge.consumers import unreachable_consumers, updates_due
+from etcdpilot.planning.converge.consumer_needs import settings_now
+from etcdpilot.planning.converge.consumers import (
+    settings_change,
+    unreachable_consumers,
+    updates_due,
+)
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_files import access_of, default_paths
 from tests.support.doubles.clock import EPOCH
@@ -196,3 +201,12 @@ def test_the_failover_is_resumed_when_a_stopped_cluster_starts_again():
         simulated.do(each.step)
     simulated.recorded = replace(simulated.recorded, paused=("patroni",))
     assert start_plan(simulated.inputs()).steps[-1].step == ResumeFailover(("patroni",))
+
+
+def test_the_diff_of_a_settings_file_names_what_changes_and_shows_no_password():
+    observed = replace(settings(plain(0)), password="sesame")
+    present = settings_now(PATRONI, observed)
+    change = settings_change(PATRONI, observed, replace(present, user="db", password="sesame"))
+    assert change.what.startswith("user and password")
+    added = [line for line in change.diff.splitlines()[2:] if line[0] in "+-"]
+    assert added == ["+user: db", "+password: (new, not shown)"]

@@ -27,7 +27,7 @@ from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificat
 from etcdpilot.model.spec.revocations import RevocationList, RevokedSerial
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.certificate_steps import RevokeCertificates
-from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.consumer_steps import RestartConsumer, RestartPatroni, UpdateConsumer
 from etcdpilot.model.steps.steps import (
     InstallBinaries,
     RestartMember,
@@ -93,6 +93,10 @@ def values(kind: type) -> st.SearchStrategy[Any]:
     if kind is RevokeCertificates:
         entries = st.builds(RevokedSerial, since=st.datetimes(timezones=st.just(UTC)))
         return st.builds(kind, revoked=st.builds(RevocationList, st.lists(entries).map(tuple)))
+    if kind is RestartConsumer:
+        return st.builds(kind, update=values(UpdateConsumer))
+    if kind is RestartPatroni:
+        return st.builds(kind, updates=st.tuples(values(UpdateConsumer)))
     if kind is not WriteFiles:
         return st.from_type(kind)
     return st.builds(WriteFiles, st.lists(st.tuples(st.text(), files)).map(tuple), st.text())

@@ -28,6 +28,7 @@ STORIES = {
     "hosts/test_story_of_foreign_units.py": "recover/repair",
     "hosts/test_story_of_compose.py": "recover/repair",
     "hosts/test_story_of_k3s.py": "recover/repair",
+    "hosts/test_story_of_patroni.py": "use/patroni",
     "kubernetes/test_story_of_kubeadm.py": "deploy/kubeadm",
     "kubernetes/pods/test_story_of_a_chart.py": "recover/repair",
     "kubernetes/pods/guided_cluster.py": "deploy/operator",

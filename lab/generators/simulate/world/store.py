@@ -57,6 +57,7 @@ class Store:
     roles: dict[str, frozenset[tuple[int, bytes, bytes]]] = field(default_factory=dict)
     auth_revision: int = 1
     auth_index: int = 0  # of the last entry that has changed users or roles
+    was_restored: bool = False
     writes: int = 0  # a bit for each write of the client that it contains
 
     def next(self, **changes):
@@ -146,7 +147,7 @@ class Store:
     def restored(self, members, bump):
         """As `etcdutl snapshot restore` leaves it."""
         new = replace(self, members=members, removed=frozenset(), term=1, index=1, terms=((1, 1),))
-        new = replace(new, auth_index=0)
+        new = replace(new, auth_index=0, was_restored=True)
         if not bump:
             return new
         last = REVISION.unpack_from(self.history[-1][0])[0] if self.history else 0

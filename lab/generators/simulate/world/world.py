@@ -46,6 +46,7 @@ class World:
         self.snapshots = {}  # stores, by the SHA-256 that a manifest has
         self.watched = {}  # stores, by the revision at which a watch has seen them
         self.is_paused = False  # the failover of Patroni
+        self.patroni_login = None  # the cluster that Patroni has logged in to since its start
         self.kubernetes = None
         self.promises = Promises()
         self.next_writes = []  # what clients do in place of their next puts

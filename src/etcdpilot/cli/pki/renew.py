@@ -47,6 +47,11 @@ def renewed_text(renewed: Renewed) -> str:
         lines.append(f"The new certificates are valid until {renewed.valid_until:%Y-%m-%d}.")
     if renewed.clients:
         lines += [*shown(delivery_steps(renewed.clients)).splitlines(), RESTART]
+    lines += [
+        f"{client.name} is a consumer, and has its new certificate on its hosts. Its files in "
+        f"{client.directory} are no longer needed, and are not renewed."
+        for client in renewed.superseded
+    ]
     if others := renewed.left_out:
         lines += [
             "These certificates were not renewed, because their files are not where etcdpilot wrote them. To renew "

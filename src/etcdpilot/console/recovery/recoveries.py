@@ -95,7 +95,7 @@ def recover_cluster(
     if call.prints_text:
         from etcdpilot.workflows.state.lost_site import backup_task
 
-        print_ending(cluster.wanted, completed_restore(cluster.state), backup_task(cluster))
+        print_ending(cluster, completed_restore(cluster.state), backup_task(cluster))
 
 
 def survivors_text(collector: SurvivorCollector, used: Survivor | None) -> str:

@@ -21,6 +21,7 @@ from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.users import Login
 from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
 from etcdpilot.model.units import briefly, plural
 
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.restore_record import Restore
     from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 RESCUE_GAP = (
     "The deleted files were copied. Writes between the last copy and the stop were not kept."
@@ -99,7 +101,7 @@ class RestoreOutcome:
     tasks: tuple[Remedy, ...]
 
 
-def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutcome:
+def restore_outcome(cluster: SelectedCluster, restore: Restore | None) -> RestoreOutcome:
     """Collect the verdict, the losses, the old data and the user's tasks of a finished restore."""
     losses = tuple(restore.source.accepted_loss) if restore else ()
     kept = tuple(restore.kept) if restore else ()
@@ -112,8 +114,8 @@ def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutc
     losses += unchecked
     if any(path.endswith(RESCUED) for _, path in kept):
         losses += (RESCUE_GAP,)
-    tasks = tuple(tasks_after_restore(wanted, restore))
-    return RestoreOutcome(f"{wanted.name} is {verdict}.", losses, kept, tasks)
+    tasks = tuple(tasks_after_restore(cluster, restore))
+    return RestoreOutcome(f"{cluster.wanted.name} is {verdict}.", losses, kept, tasks)
 
 
 def unchecked_in(restore: Restore) -> Iterator[str]:
@@ -131,10 +133,14 @@ def unchecked_in(restore: Restore) -> Iterator[str]:
 
 
 def print_ending(
-    wanted: ClusterSpec, restore: Restore | None, last_task: Remedy, *, shows_details: bool = True
+    cluster: SelectedCluster,
+    restore: Restore | None,
+    last_task: Remedy,
+    *,
+    shows_details: bool = True,
 ) -> None:
     """Print how a restore has ended, then its way back, and last what the user must still do."""
-    outcome = restore_outcome(wanted, restore)
+    outcome = restore_outcome(cluster, restore)
     ctx = click.get_current_context()
     if ctx.meta.get(WAYS_BACK) and not shows_details:  # `undo` knows where the old data is
         outcome = replace(outcome, kept=())
@@ -143,9 +149,9 @@ def print_ending(
     say(tasks_text([task for task in (*outcome.tasks, last_task) if task]))
 
 
-def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
+def after_text(cluster: SelectedCluster, restore: Restore | None) -> str:
     """Say how a restore has ended, where the old data is, and what the user must do now."""
-    outcome = restore_outcome(wanted, restore)
+    outcome = restore_outcome(cluster, restore)
     return f"\n{result_text(outcome)}\n{tasks_text(outcome.tasks)}"
 
 
@@ -165,23 +171,29 @@ def tasks_text(tasks: Sequence[Remedy]) -> str:
     return "\n".join(["Still to do:", *lines]) if lines else ""
 
 
-def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Remedy]:
-    """List what the user must do about the cluster's clients, users and v2 keys."""
-    others = "Restart clients that watch keys, so that they read them again."
+def tasks_after_restore(cluster: SelectedCluster, restore: Restore | None) -> list[Remedy]:
+    """List what the user must do about failed consumers, other clients, users and v2 keys."""
+    from etcdpilot.workflows.backup.restore import owed_to_consumers
+
+    wanted, owed = cluster.wanted, owed_to_consumers(cluster)
+    other = "other " if any(x.secret is None for x in wanted.consumers) else ""
+    others = f"Restart {other}clients that watch keys, so that they read them again."
     if restore is None:
         return [Remedy(others)]
     if restore.bump:
         others = (
-            "Restart clients whose watches go silent. "
+            f"Restart {other}clients whose watches go silent. "
             f"The revision jumped to {restore.first_revision}."
         )
     programs: tuple[Advice, ...] = ()
-    if lines := restore.source.programs.after_restore:
+    unlisted = restore.source.programs.unlisted(wanted.known_consumers, owed.prefixes)
+    if lines := unlisted.after_restore:
         programs = (Remedy(*lines),)
     if wanted.abilities.follows_manager:
         programs = kubernetes_text(wanted, restore)
-    tasks = [Remedy(each) for each in programs or (others,)]
-    tasks += filter(None, (auth_text(wanted, restore), v2_text(wanted, restore)))
+    tasks = [Remedy(clean(what), clean(why), remedy) for what, why, remedy in owed.problems()]
+    tasks += [Remedy(each) for each in programs or (others,)]
+    tasks += filter(None, (auth_text(wanted, restore, other), v2_text(wanted, restore)))
     return tasks
 
 
@@ -233,10 +245,18 @@ def kubernetes_text(wanted: ClusterSpec, restore: Restore) -> tuple[Advice, ...]
     return tuple(lines)
 
 
-def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+def has_other_logins(wanted: ClusterSpec) -> bool:
+    """Tell whether a client that is no consumer may log in with a password."""
+    if wanted.auth is None or not wanted.consumers:
+        return True
+    restarted = {x.etcd_user for x in wanted.consumers if x.secret is None or x.secret.workloads}
+    return any(x.login is Login.PASSWORD and x.name not in restarted for x in wanted.auth.users)
+
+
+def auth_text(wanted: ClusterSpec, restore: Restore, other: str) -> Remedy:
     """Say what a restore means for logins, and which of them it could not set."""
-    tokens = "Restart clients that log in with a password: calls with a token from before the restore can hang."
-    lines: list[Advice] = [tokens] if restore.ends_with_auth else []
+    tokens = f"Restart {other}clients that log in with a password: calls with a token from before the restore can hang."
+    lines: list[Advice] = [tokens] if restore.ends_with_auth and has_other_logins(wanted) else []
     if restore.auth is not None:
         lines.append(restore.auth.about_unset)
     elif differences := restore.auth_differences(wanted.auth):

@@ -149,9 +149,9 @@ class RepairTerminal:
 
         restore = completed_restore(cluster.state)
         if self.call.wants_json:
-            self.screen.print(after_text(cluster.wanted, restore))
+            self.screen.print(after_text(cluster, restore))
         else:
-            self.restored = restore_outcome(cluster.wanted, restore)
+            self.restored = restore_outcome(cluster, restore)
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
         """Return a person's answer. Without a terminal, raise the options that would give one."""

@@ -132,7 +132,7 @@ class PageRepair(RepairTerminal):
 
     def show_restored(self, cluster: SelectedCluster) -> None:
         restore = completed_restore(cluster.state)
-        self.publish(Restored(restore, tuple(tasks_after_restore(cluster.wanted, restore))))
+        self.publish(Restored(restore, tuple(tasks_after_restore(cluster, restore))))
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
         self.introduce(question)

@@ -14,7 +14,7 @@ from google_crc32c import extend
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
 from etcdpilot.libs.snapshot.crc import CrcPiece, joined
 from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket
-from etcdpilot.libs.snapshot.records import is_tombstone, names_and_keys
+from etcdpilot.libs.snapshot.records import is_tombstone, key_value, names_and_keys
 
 PARTS = 1024  # only the keys of one part are in a dict at a time
 RUN_BYTES = 4 << 20
@@ -35,7 +35,7 @@ class LiveRecords:
     """Takes each leaf of the key bucket in order. Call `finish` after the last one."""
 
     def __init__(self, prefix: bytes, suffixes: tuple[bytes, ...]) -> None:
-        self.with_suffix: set[bytes] = set()  # live keys
+        self.with_suffix: dict[bytes, bytes] = {}  # live keys, and the names of their records
         self._prefix = prefix
         self._suffixes = suffixes
         self._states = bytearray()  # of each record
@@ -57,11 +57,11 @@ class LiveRecords:
             numbers.append(len(self._states))
             if is_tombstone(name) or not key:  # an earlier restore has left the empty key
                 self._states.append(DEAD)
-                self.with_suffix.discard(key)
+                self.with_suffix.pop(key, None)
                 continue
             self._states.append(LIVE_WITH_PREFIX if key.startswith(self._prefix) else LIVE)
             if key.endswith(self._suffixes):
-                self.with_suffix.add(key)
+                self.with_suffix[key] = bytes(name)
 
     def finish(self) -> None:
         """Mark the records that a later one of their key has replaced."""
@@ -77,6 +77,17 @@ class LiveRecords:
     def has_prefix(self) -> bool:
         """Tell whether a live key begins with the prefix."""
         return LIVE_WITH_PREFIX in self._states
+
+    def value_in(self, database: BoltFile, key: bytes) -> bytes:
+        """Read the value of a key that has one of the suffixes. It is empty if there is none."""
+        wanted = self.with_suffix.get(key)
+        if wanted is None:
+            return b""
+        for leaf in database.leaves(key_bucket(database), wanted):
+            for name, content in leaf.items():
+                if name == wanted:
+                    return key_value(content).value
+        return b""
 
     def hash_in(self, database: BoltFile) -> int:
         """Compute etcd's hash of keys over the live records alone."""

@@ -328,6 +328,7 @@ class DesiredState:
     state_problem: tuple[str, str, Advice] | None = None  # of a shared state: what, why, remedy
     outdated: Outdatedness | None = None  # the state or the cluster file of this machine
     open_watches: OpenWatches | None = None  # of clients that have lost their access
+    consumers_left: tuple[tuple[str, str, Advice], ...] = ()  # by a restore: what, why, remedy
     lacks_backup_of_new_cas: bool = False
     missing_snapshots: MissingSchedule | None = None  # the members have no login for them
     list_faults: tuple[tuple[str, str, ListFault], ...] = ()  # member, path of its revocation list

@@ -135,6 +135,15 @@ class ConsumerSpec:
         return self.program is Program.PATRONI and not self.why_no_restart
 
     @property
+    def is_patroni_on_host(self) -> bool:
+        return self.program is Program.PATRONI and self.secret is None
+
+    @property
+    def can_stop(self) -> bool:
+        """Whether systemd runs it directly. Otherwise the cluster file has commands for it."""
+        return not (self.reload or self.restart)
+
+    @property
     def title(self) -> str:
         if self.secret is not None:
             return f"{self.name} (Secret {self.secret})"

@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.given import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.spec.users import UnusablePassword
+from etcdpilot.model.state.consumer_restarts import NOTHING_OWED, ConsumerRestarts
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.open_watches import OpenWatches
 from etcdpilot.model.state.rotation import Rotation
@@ -171,6 +172,8 @@ class RecordedState:
     members_back_up: bool = False  # a person has asked for that, so it is not just the default
     has_ca_passphrase: bool = False  # this run was given one
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
+    consumer_restarts: ConsumerRestarts = NOTHING_OWED  # that a restore has left
+    is_rehearsal: bool = False  # the cluster is a copy, which `restore --rehearse` has built
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     is_between_clusters: bool = False  # a restore has stopped the old one, the new one is not up
     all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones

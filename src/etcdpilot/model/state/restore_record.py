@@ -6,7 +6,7 @@ join it nor be mistaken for one of its members.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import datetime
 
@@ -17,7 +17,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA as DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.state.old_logs import OldLogs
@@ -37,8 +37,26 @@ class Programs:
 
     patroni: tuple[str, ...] = ()  # where each Patroni cluster has its keys: /service/NAME
     kubernetes: bool = False
-    patroni_hosts: tuple[str, ...] = ()  # as the cluster file lists them
+    patroni_leaders: tuple[tuple[str, str], ...] = ()  # such a prefix, and its leader key's value
+    patroni_hosts: tuple[str, ...] = ()  # only the records of earlier releases have these two
     kubernetes_hosts: tuple[str, ...] = ()
+
+    def unlisted(
+        self, consumers: Collection[ConsumerSpec], prefixes: Collection[tuple[str, str]]
+    ) -> Programs:
+        """Leave out the programs that the cluster file lists, because steps look after these.
+
+        `prefixes` has the name of each listed Patroni whose settings were read, and its prefix. A
+        Patroni that was not read is taken for one of the others.
+        """
+        unread = {x.name for x in consumers if x.is_patroni_on_host} - dict(prefixes).keys()
+        listed = {prefix for _, prefix in prefixes}
+        others = tuple(prefix for prefix in self.patroni if prefix not in listed)
+        has_api_server = any(each.program is Program.KUBE_APISERVER for each in consumers)
+        return Programs(
+            patroni=others if len(others) > len(unread) else (),
+            kubernetes=self.kubernetes and not has_api_server,
+        )
 
     @property
     def before_restore(self) -> tuple[Advice, ...]:
@@ -46,15 +64,14 @@ class Programs:
         lines: list[Advice] = []
         if self.kubernetes:
             lines.append(
-                f"Kubernetes: stop every kube-apiserver{on_hosts(self.kubernetes_hosts)}. Start them again after the restore."
+                "Kubernetes: stop every kube-apiserver. Start them again after the restore."
             )
         if self.patroni:
             lines += [
-                f"Patroni ({', '.join(self.patroni)}): after the restore, etcd names the server that was the primary "
-                "when the backup was taken, and `patronictl pause` is off.",
+                f"Patroni ({', '.join(self.patroni)}): the restored leader key may name a former primary.",
                 "To keep the present primary:",
-                "    1. patronictl pause --wait",
-                f"    2. stop Patroni{on_hosts(self.patroni_hosts) or ' on every host'}; PostgreSQL continues to run",
+                "    1. patronictl pause --wait, unless etcd has no quorum",
+                "    2. stop Patroni on every host; in a pause, PostgreSQL continues to run",
                 "    3. restore",
                 *("    4. " + Command("ctl -- del {}/leader", prefix) for prefix in self.patroni),
                 "    5. start Patroni on the host of the primary, then on the others, then: "
@@ -78,11 +95,6 @@ class Programs:
                 + Command.shell("patronictl resume"),
             ]
         return tuple(lines)
-
-
-def on_hosts(hosts: tuple[str, ...]) -> str:
-    """Return ` on a and b` for use in a sentence, or an empty string without hosts."""
-    return f" on {listed(hosts)}" if hosts else ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -110,4 +110,80 @@ class ResumeFailover(KeepsMembership):
         return f"resume the automatic failover of {listed(self.programs)}"
 
 
-ConsumerStep = UpdateConsumer | UpdateKubeadm | RenewClients | PauseFailover | ResumeFailover
+@dataclass(frozen=True, slots=True)
+class HoldPatroni(KeepsMembership, HasReason):
+    """Pause Patroni if etcd has a quorum, and stop it where it could act on an old leader key."""
+
+    programs: tuple[str, ...]
+
+    because = "the restored leader key may name a former primary"
+    traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS
+    hosts = ()
+    effects = NO_EFFECT
+
+    @property
+    def action(self) -> str:
+        return f"keep {listed(self.programs)} from promoting a replica"
+
+
+@dataclass(frozen=True, slots=True)
+class RestartPatroni(KeepsMembership, HasReason):
+    """Restart Patroni on all its hosts, the last primary first, and end its pause.
+
+    The hosts get the files of `updates` before their start. A failure is recorded, and ends the
+    plan only if this `is_retry`.
+    """
+
+    programs: tuple[str, ...]
+    because: str
+    updates: tuple[UpdateConsumer, ...] = ()
+    follows_restore: bool = False  # in the same plan
+    ends_restore: bool = False
+    is_retry: bool = False
+
+    hosts = ()
+    effects = NO_EFFECT
+
+    @property
+    def traits(self) -> Trait:
+        if self.follows_restore:
+            return Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS | Trait.AFTER_FAILURE
+        if self.is_retry:
+            return Trait.HARMLESS | Trait.PART_OF_RENEWAL
+        return Trait.HARMLESS | Trait.PART_OF_RENEWAL | Trait.HOUSEKEEPING
+
+    @property
+    def action(self) -> str:
+        doing = "update and restart" if self.updates else "restart"
+        return f"{doing} {listed(self.programs)}, the last primary first"
+
+
+@dataclass(frozen=True, slots=True)
+class RestartConsumer(KeepsMembership, HasReason):
+    """Carry out the update of a consumer after a restore. If it fails, that is only recorded."""
+
+    update: UpdateConsumer
+    ends_restore: bool = False
+
+    because = "etcd's data is replaced"
+    traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS
+    hosts = ()
+    effects = NO_EFFECT
+
+    @property
+    def action(self) -> str:
+        if self.update.files or self.update.urls:
+            return self.update.action
+        return f"restart {self.update.consumer}"
+
+
+ConsumerStep = (
+    UpdateConsumer
+    | UpdateKubeadm
+    | RenewClients
+    | PauseFailover
+    | ResumeFailover
+    | HoldPatroni
+    | RestartPatroni
+    | RestartConsumer
+)

@@ -30,9 +30,11 @@ from etcdpilot.state.users import usable_password
 ConsumersObservation = tuple[tuple[str, Known[ConsumerObservation] | Unknown], ...]
 
 
-async def look_at_consumers(wanted: ClusterSpec, state: StateFolder) -> ConsumersObservation:
-    """By title."""
-    found = await asyncio.gather(*map(look_at_consumer, wanted.consumers))
+async def look_at_consumers(
+    wanted: ClusterSpec, state: StateFolder, seconds: float | None = None
+) -> ConsumersObservation:
+    """By title. One that takes longer than so many `seconds` is Unknown."""
+    found = await asyncio.gather(*(look_within(each, seconds) for each in wanted.consumers))
     observations = []
     for consumer, observed in zip(wanted.consumers, found, strict=True):
         user = password_user(consumer, wanted)
@@ -41,6 +43,15 @@ async def look_at_consumers(wanted: ClusterSpec, state: StateFolder) -> Consumer
             observed = Known(replace(observed.value, password=password))
         observations.append((consumer.title, observed))
     return tuple(observations)
+
+
+async def look_within(
+    consumer: ConsumerSpec, seconds: float | None
+) -> Known[ConsumerObservation] | Unknown:
+    try:
+        return await asyncio.wait_for(look_at_consumer(consumer), seconds)
+    except TimeoutError:
+        return Unknown(f"Its host did not answer within {seconds:.0f} s.")
 
 
 def password_for(

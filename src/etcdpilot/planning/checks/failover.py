@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
+from etcdpilot.model.steps.restore_steps import ProveRestored
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 
@@ -20,16 +21,17 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
     """Wrap the steps in a pause and a resumption of Patroni's failover, if they interrupt etcd.
 
     Patroni keeps the pause in etcd. So it cannot pause while an alarm blocks writes, and the pause
-    ends with the cluster, or when a backup replaces its data.
+    ends with the cluster. A Patroni that a restore holds back is left to the steps of that restore.
     """
     steps = tuple(step for step in steps if Trait.SWITCHES_FAILOVER not in step.traits)
-    programs = {consumer.name: consumer for consumer in inputs.wanted.known_consumers}
+    held = inputs.recorded.consumer_restarts.held_programs
+    programs = {x.name: x for x in inputs.wanted.known_consumers if x.name not in held}
     pausing = tuple(name for name, consumer in programs.items() if consumer.pauses)
     paused = tuple(name for name in programs if is_paused_by_us(name, inputs))
     before = after = inputs.observed.membership
     for step in steps:
         after = step.after(after)
-    if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
+    if any(Trait.ENDS_CLUSTER in step.traits or isinstance(step, ProveRestored) for step in steps):
         return steps
     can_write = before.quorum.holds and not inputs.observed.etcd.alarms
     if pausing and can_write and any(step.traits & INTERRUPTING for step in steps):
@@ -46,7 +48,8 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
 
 def restarts_in(steps: tuple[Step, ...], inputs: PlanningInput) -> dict[int, str]:
     """Return the consumers that restart and can be paused, by the index of their update step."""
-    names = {each.title: each.name for each in inputs.wanted.consumers if each.pauses}
+    held = inputs.recorded.consumer_restarts.held_programs
+    names = {x.title: x.name for x in inputs.wanted.consumers if x.pauses and x.name not in held}
     return {
         index: names[step.consumer]
         for index, step in enumerate(steps)

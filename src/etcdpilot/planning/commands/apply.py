@@ -15,6 +15,7 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import lifetimes
 from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
 from etcdpilot.planning.checks.clocks import late_clock_warnings
+from etcdpilot.planning.checks.consumer_restarts import with_held_patroni_retried
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
 from etcdpilot.planning.checks.deleted_data import deleted_data_warnings
 from etcdpilot.planning.checks.files import option_refusals
@@ -202,6 +203,7 @@ def with_dependent_steps(inputs: PlanningInput, steps: tuple[Step, ...]) -> tupl
     steps = with_member_schedules(inputs, steps)
     steps = with_consumers(inputs, steps)
     steps = with_users(inputs, steps)
+    steps = with_held_patroni_retried(inputs, steps)
     return (*steps, *kubeadm_updates(inputs))
 
 

@@ -8,12 +8,12 @@ from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.room import quota_edits, roomy_quota
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.state.restore_record import Programs, Restore
 from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.new_data import NewData, NewMember, check_new_data, option_for
+from etcdpilot.planning.converge.consumers import reachable
 from etcdpilot.platforms.registry import platform_of
+from etcdpilot.rendering.consumer_settings import patroni_identity
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,7 +41,7 @@ class RestoreInput(PlanningInput):
             NewMember(each.name, each.host, each.advertise_peer_urls, each.quota or DEFAULT_QUOTA)
             for each in map(wanted.member, self.restore.members)
         )
-        clients = client_programs(wanted, source.programs)
+        clients = unlisted_programs(self)
         if nodes.control_planes(self):  # the plan stops and starts them
             clients = replace(clients, kubernetes=False)
         without = {"peer URLs": "The cluster file is checked when it is read."}
@@ -78,24 +78,11 @@ class RestoreInput(PlanningInput):
         )
 
 
-def client_programs(wanted: ClusterSpec, in_snapshot: Programs) -> Programs:
-    """Return the programs with keys in the snapshot, and those that the cluster file lists.
-
-    The latter may have begun to use the cluster after the backup.
-    """
-    patroni_hosts = [
-        client.host for client in wanted.known_consumers if client.program is Program.PATRONI
-    ]
-    api_server_hosts = [
-        client.host for client in wanted.known_consumers if client.program is Program.KUBE_APISERVER
-    ]
-    scopes = in_snapshot.patroni
-    if patroni_hosts and not scopes:
-        scopes = ("/service/SCOPE",)
-    return replace(
-        in_snapshot,
-        patroni=scopes,
-        kubernetes=in_snapshot.kubernetes or bool(api_server_hosts),
-        patroni_hosts=tuple(filter(None, patroni_hosts)),
-        kubernetes_hosts=tuple(filter(None, api_server_hosts)),
-    )
+def unlisted_programs(inputs: RestoreInput) -> Programs:
+    """Return the programs with keys in the snapshot that no step looks after."""
+    prefixes = []
+    for consumer, observed in reachable(inputs):
+        if consumer.is_patroni_on_host:
+            _, prefix = patroni_identity(observed.text(consumer.file))
+            prefixes += [(consumer.name, prefix)] if prefix else []
+    return inputs.restore.source.programs.unlisted(inputs.wanted.known_consumers, prefixes)

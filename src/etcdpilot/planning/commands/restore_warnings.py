@@ -14,6 +14,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import V2_IS_MISSING
 from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
 from etcdpilot.planning.checks.certificates import authority_steps
+from etcdpilot.planning.checks.consumer_restarts import restart_warnings
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
@@ -29,6 +30,7 @@ def restore_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if inputs.recorded.formed and not inputs.begun:
         yield from present_data_warnings(inputs)
     yield from inputs.data_verdict[1]
+    yield from restart_warnings(inputs)
     yield from interruption_warnings(inputs)
     yield from lost_member_warnings(inputs)
     yield from source.accepted_loss
@@ -76,7 +78,7 @@ def snapshot_warnings(inputs: RestoreInput) -> Iterator[str]:
         yield (
             f"The revision is not raised: the cluster continues at revision {source.revision}. A client that has "
             "watched later revisions gets no events until the cluster reaches them again. "
-            "Restart every client that watches: kube-apiserver, controllers, Patroni, APISIX"
+            "Restart every client that watches, and is not listed under `consumers`"
         )
     if source.alarms:
         yield f"{source.name} contains the alarms {', '.join(source.alarms)}; they are disarmed at the end"

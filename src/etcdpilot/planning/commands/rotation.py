@@ -101,7 +101,7 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         IssueOperatorCertificate(ASKED),
         WriteFiles(tuple(leaves.items()), because=ASKED),
         *updates_of_phase(inputs, leaves=True, because=ASKED),
-        *renewals(clients),
+        *renewals(clients, inputs),
     )
     return plan_with_reloads(inputs, steps, tuple(unseen_warnings(inputs)))
 
@@ -158,9 +158,21 @@ def as_found_refusal(inputs: PlanningInput) -> Refusal | None:
     return None
 
 
-def renewals(clients: Clients) -> Iterator[RenewClients]:
-    if clients:
-        yield RenewClients(tuple((client.name, client.directory) for client in clients))
+def renewals(clients: Clients, inputs: PlanningInput) -> Iterator[RenewClients]:
+    """Renew the files of `pki client`, except those that were copied to a consumer.
+
+    The consumer gets its new certificate on its host, and the record of those files then ends.
+    """
+    on_hosts = {
+        facts.fingerprint for _, seen in reachable(inputs) for _, facts in seen.certificates
+    }
+    places = tuple(
+        (client.name, client.directory)
+        for client in clients
+        if on_hosts.isdisjoint((client.fingerprint, *(x.fingerprint for x in client.former)))
+    )
+    if places:
+        yield RenewClients(places)
 
 
 def due_renewals_plan(
@@ -191,7 +203,7 @@ def due_renewals_plan(
     steps += member_renewals(voters, inputs)
     due = tuple(client for client in clients if is_client_due(client, inputs))
     updates = [each for each in program_renewals(inputs) if each.consumer not in without]
-    of_clients: tuple[Step, ...] = (*updates, *renewals(due))
+    of_clients: tuple[Step, ...] = (*updates, *renewals(due, inputs))
     if observed.membership.quorum.holds:
         return plan_with_reloads(inputs, (*steps, *of_clients, *member_renewals(others, inputs)))
     return plan_of(inputs, (*steps, *member_renewals(others, inputs), *of_clients))
@@ -334,7 +346,7 @@ def rotation_plan(
     old = clients_of_old_authority(wanted, recorded, tuple(known.values()), now)
     renewable = tuple(client for client in clients if client in old)
     if signs_new(recorded):
-        steps = (*steps, *renewals(renewable))  # the rest of this phase
+        steps = (*steps, *renewals(renewable, inputs))  # the rest of this phase
     steps = (*steps, *later_phases(inputs, steps, until, renewable))
     found = planned(inputs, steps)
     found = replace(
@@ -416,7 +428,7 @@ def later_phases(
         because = "a new CA signs its certificate"
         yield WriteFiles(tuple(leaves.items()), because="a new CA signs their certificates")
         yield from updates_of_phase(inputs, leaves=True, because=because)
-        yield from renewals(clients)
+        yield from renewals(clients, inputs)
     if begins(RotationPhase.RETIRING):
         yield AdvanceCaRotation(names, RotationPhase.RETIRING)
         because = "it must trust only the new CA"

@@ -3,13 +3,15 @@
 They are updated one at a time, each only when the one before works again.
 """
 
+import difflib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import FileChange, PlanningInput, Refusal
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafKey
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
@@ -110,7 +112,8 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
         changes = settings_differ(consumer, observed, access)
         changes = changes or secret_differs(consumer, observed, access)
         waits = observed.file(consumer.waiting) is not None
-        if not (files or changes or waits):
+        is_left = inputs.recorded.consumer_restarts.is_left(consumer.title)
+        if not (files or changes or waits or is_left):
             continue
         if consumer.secret is not None and not observed.files:
             because = "it has no Secret yet"
@@ -120,9 +123,12 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
             because = f"its user {observed.reader} cannot read its key"
         elif files:
             because = "its certificate or the CAs that it trusts change"
+        elif is_left:
+            because = "it is not known to work since the restore"
         else:
             because = "it has not read its new settings yet"
-        restarts = changes and consumer.may_restart and needs_restart(consumer, observed, access)
+        needs_start = is_left or (changes and needs_restart(consumer, observed, access))
+        restarts = consumer.may_restart and needs_start
         yield UpdateConsumer(
             consumer.title,
             files,
@@ -397,9 +403,7 @@ def settings_warnings(
         )
     if text is None:
         if consumer.file:
-            yield f"{consumer.title} has no {consumer.file} yet. Its settings: " + Command(
-                "env --for {}", consumer.program.value
-            )
+            yield missing_settings_warning(consumer)
         return
     try:
         changed = new_settings(consumer, observed.template, text, access) != text
@@ -410,8 +414,16 @@ def settings_warnings(
         yield restart_warning(consumer)
 
 
+def missing_settings_warning(consumer: ConsumerSpec) -> Advice:
+    """Say how a consumer without a settings file gets its part about etcd."""
+    what = f"{consumer.title} has no {consumer.file} yet."
+    if consumer.program is Program.PATRONI:
+        return f"{what} Write it without a section for etcd, which this adds: " + Command("apply")
+    return f"{what} Its settings: " + Command("env --for {}", consumer.program.value)
+
+
 def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[FileChange]:
-    """List the consumers' files that the steps write, without contents, which may have secrets."""
+    """List the consumers' files that the steps write, with a diff of their settings for etcd."""
     consumers = {consumer.title: (consumer, observed) for consumer, observed in reachable(inputs)}
     for step in steps:
         if isinstance(step, UpdateConsumer) and step.consumer in consumers:
@@ -422,10 +434,39 @@ def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[F
                     step.consumer, file.path, what + copy_note(file.path, consumer, observed)
                 )
             if step.urls:
-                what = (
-                    f"endpoints {','.join(step.urls)}{copy_note(consumer.file, consumer, observed)}"
-                )
-                yield FileChange(step.consumer, consumer.file or consumer.certificates, what)
+                yield settings_change(consumer, observed, access_for(consumer, observed, inputs))
+
+
+def settings_change(
+    consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
+) -> FileChange:
+    """Compare a consumer's settings for etcd with the new ones.
+
+    The diff is made of parsed values, because the lines of its file may have other secrets.
+    """
+    path = consumer.file or consumer.certificates
+    present = settings_now(consumer, observed)
+    before, after = settings_shown(present), settings_shown(access, present)
+    changed = [name for name, value in after.items() if before.get(name) != value]
+    what = listed(tuple(changed) or ("settings",)) + copy_note(consumer.file, consumer, observed)
+    old, new = ([f"{name}: {value}" for name, value in x.items()] for x in (before, before | after))
+    lines = difflib.unified_diff(old, new, f"{path} (on the host)", f"{path} (new)", lineterm="")
+    return FileChange(consumer.title, path, what, "\n".join(lines))
+
+
+def settings_shown(access: ConsumerAccess, earlier: ConsumerAccess | None = None) -> dict[str, str]:
+    """Return the settings that have a value, by name. Of a password, only a change is shown."""
+    is_new = earlier is not None and earlier.password != access.password
+    values = {
+        "endpoints": ",".join(sorted(access.urls)),
+        "CA": access.ca,
+        "certificate": access.certificate,
+        "key": access.key,
+        "server name": access.server_name,
+        "user": access.user,
+        "password": access.password and ("(new, not shown)" if is_new else "(not shown)"),
+    }
+    return {name: value for name, value in values.items() if value}
 
 
 def copy_note(path: str, consumer: ConsumerSpec, observed: ConsumerObservation) -> str:

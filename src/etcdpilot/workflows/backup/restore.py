@@ -25,6 +25,7 @@ from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import is_snapshot_name
 from etcdpilot.model.reports.way_back import WayBack, by_restore, sides_to_go_back_to
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.consumer_restarts import ConsumerRestarts
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.members.users import ask_whether_enabled
@@ -34,7 +35,7 @@ from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import close_given_up
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.state.records import CONSUMER_RESTARTS, GIVEN_UP
 from etcdpilot.state.restores import (
     begun,
     has_switched,
@@ -75,6 +76,7 @@ from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.member_snapshots import own_places
 from etcdpilot.workflows.context.recorded_changes import chains_in
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.stored_copies import LISTING_SECONDS, RECORDED, stored_copies
 
 
@@ -362,6 +364,11 @@ def completed_restore(root: Path) -> Restore | None:
     state = StateFolder(root)
     last = last_restore(state)
     return last if last is not None and last.done and not in_preparation(state) else None
+
+
+def owed_to_consumers(cluster: SelectedCluster) -> ConsumerRestarts:
+    """Return which of the listed consumers the last restore has left, and why."""
+    return StateFolder(cluster.state).read(CONSUMER_RESTARTS).of(cluster.wanted.known_consumers)
 
 
 def take_unshown_ways_back(root: Path) -> list[WayBack]:

@@ -3,6 +3,7 @@
 A restore, a recovery and a drill all use this, also to continue after an interruption.
 """
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -42,6 +43,8 @@ from etcdpilot.workflows.change.room import with_room_to_restore
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import machines_in
+
+CONSUMER_SECONDS = 10.0  # a consumer's host that is gone must not prolong an outage
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,7 +306,15 @@ async def observe_before_restore(context: ClusterContext, restore: Restore) -> P
     if identity is None:
         recorded = replace(recorded, token="", cluster_id="", member_ids=())
     recorded = planning_input.with_provided(context, recorded)
-    return await observe(context, recorded)
+    if recorded.is_rehearsal or not context.wanted.consumers:
+        return await observe(context, recorded)
+    from etcdpilot.observing.installed.consumer_files import look_at_consumers
+
+    inputs, consumers = await asyncio.gather(
+        observe(context, recorded),
+        look_at_consumers(context.wanted, context.state, CONSUMER_SECONDS),
+    )
+    return replace(inputs, observed=replace(inputs.observed, consumers=consumers))
 
 
 async def plan(

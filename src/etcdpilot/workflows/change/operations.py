@@ -229,6 +229,7 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
     executor.open_store = partial(open_with_login, wanted=context.wanted, root=context.state.root)
     executor.tell = tell_on_stderr
     executor.lock = context.lock
+    executor.is_repair = bool(context.repair_id)
     executor.own_units = context.own_units  # a later plan may be the one that starts the members
     executor.kept_at = context.kept_at
     executor.snapshots = context.snapshots

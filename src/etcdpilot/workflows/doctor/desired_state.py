@@ -73,6 +73,9 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
         open_watches=open_watches(inputs),
         list_faults=tuple(list_faults(inputs)),
+        consumers_left=tuple(
+            inputs.recorded.consumer_restarts.of(context.wanted.consumers).problems()
+        ),
         lacks_backup_of_new_cas=lacks_backup_of_new_cas(inputs.recorded),
         missing_snapshots=missing_snapshots(inputs, [each.step for each in plan.steps]),
     )

@@ -184,10 +184,12 @@ class Renewed:
     valid_until: datetime | None
     clients: tuple[IssuedClient, ...]
     left_out: tuple[IssuedClient, ...]  # their files are not where they were written
+    superseded: tuple[IssuedClient, ...] = ()  # a consumer had a copy, and has its own now
 
 
 def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
     """Issue all leaves again, without restarts."""
+    from etcdpilot.applying.clients import clients_here
     from etcdpilot.workflows.change.interface import Change, Goal  # not for `pki status`
 
     before: list[IssuedClient] = []
@@ -199,11 +201,14 @@ def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
 
     async def compare(context: ClusterContext, outcome: ChangeOutcome) -> None:
         old = {each.fingerprint for each in before}
-        new = tuple(each for each in issued_clients(context.state) if each.fingerprint not in old)
-        places = {(each.name, each.directory) for each in new}
-        others = tuple(each for each in before if (each.name, each.directory) not in places)
+        after = issued_clients(context.state)
+        new = tuple(each for each in after if each.fingerprint not in old)
+        here = [client for client, _ in clients_here(context.state)]
+        absent = tuple(each for each in after if each not in new and each not in here)
+        places = {(each.name, each.directory) for each in after}
+        superseded = tuple(each for each in before if (each.name, each.directory) not in places)
         own = operator(context.state)
-        show(Renewed(own.not_after if own else None, new, others))
+        show(Renewed(own.not_after if own else None, new, absent, superseded))
 
     return Change(
         "pki renew",
