@@ -132,7 +132,7 @@ def clock_set_back() -> dict[str, str]:
     return {
         "LD_PRELOAD": library,
         "FAKETIME": f"-{FIVE_YEARS.days}d",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        "FAKETIME_DONT_FAKE_MONOTONIC": "0",  # or `time.sleep` fails with EINVAL
     }
 
 
