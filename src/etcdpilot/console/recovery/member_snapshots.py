@@ -18,7 +18,7 @@ from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.member_snapshots import MemberSnapshot, MemberSnapshots, Origin
+from etcdpilot.model.reports.member_snapshots import MemberSnapshot, MemberSnapshots, SnapshotOrigin
 from etcdpilot.model.units import size, time_text
 from etcdpilot.workflows.backup.latest_on_members import LatestSearch, places_of
 from etcdpilot.workflows.context.copy_sites import LOGIN_SECONDS
@@ -103,7 +103,7 @@ def snapshots_text(found: MemberSnapshots) -> str:
     if snapshots:
         head = ("taken at", "revision", "size", "host", "SHA-256", "name")
         lines += ["Snapshots on the members' hosts:", columns(head, map(cells_of, snapshots))]
-    for origin in (Origin.BEFORE_RESTORE, Origin.OTHER, Origin.UNKNOWN):
+    for origin in (SnapshotOrigin.BEFORE_RESTORE, SnapshotOrigin.OTHER, SnapshotOrigin.UNKNOWN):
         if names := [each.name for each in snapshots if found.origin(each) is origin]:
             lines.append(clean(f"! {ORIGIN_TEXTS[origin]}: {', '.join(names)}"))
     lines += [f"{mark(False)} {each.name}: damaged" for each in snapshots if each.is_damaged]
@@ -112,9 +112,9 @@ def snapshots_text(found: MemberSnapshots) -> str:
 
 
 ORIGIN_TEXTS = {
-    Origin.BEFORE_RESTORE: "From before a restore or rebuild",
-    Origin.OTHER: "Of another cluster, or from before a restore",
-    Origin.UNKNOWN: "Not known to be of this cluster",
+    SnapshotOrigin.BEFORE_RESTORE: "From before a restore or rebuild",
+    SnapshotOrigin.OTHER: "Of another cluster, or from before a restore",
+    SnapshotOrigin.UNKNOWN: "Not known to be of this cluster",
 }
 
 

@@ -18,9 +18,9 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_snapshots import (
     MemberSnapshot,
-    Origin,
     RunOutcome,
     SnapshotFolder,
+    SnapshotOrigin,
 )
 from etcdpilot.model.units import roughly, time_text
 
@@ -142,7 +142,7 @@ def unusable_snapshots(evidence: ClusterEvidence) -> Iterator[Finding]:
         if newest.is_damaged:
             what = f"Its newest snapshot, {newest.name}, is damaged."
             why = f"Its SHA-256 has changed since it was saved in {folder.place}. Check that disk."
-        elif is_late and not has_reason and found.origin(newest) is not Origin.UNKNOWN:
+        elif is_late and not has_reason and found.origin(newest) is not SnapshotOrigin.UNKNOWN:
             what = f"Its newest snapshot is {roughly(age_of(newest, evidence))} old."
             why = f"Its timer, {folder.unit}.timer, has not saved one since."
         else:

@@ -39,7 +39,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashCheck, HashResult
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Reply, against
-from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshot, Origin
+from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshot, SnapshotOrigin
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import described
 from etcdpilot.model.units import roughly, size
@@ -209,7 +209,7 @@ def snapshots_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> 
         return answer_by_snapshot(best, evidence, causes)
     if not any(each.every for each in found.folders) or (backups and backups.newest):
         return None
-    if found.unread or any(found.origin(each) is Origin.UNKNOWN for each in found.by_time):
+    if found.unread or any(found.origin(each) is SnapshotOrigin.UNKNOWN for each in found.by_time):
         return HealthAnswer.not_checked("not all of the members' snapshots could be read")
     if any(each.is_damaged for each in found.by_time):
         return HealthAnswer.not_checked("the members' newest snapshots are damaged")

@@ -40,7 +40,7 @@ class Checksum(Enum):
     NOT_CHECKED = "not checked"
 
 
-class Origin(Enum):
+class SnapshotOrigin(Enum):
     """Says whose data a snapshot has."""
 
     PRESENT = "this cluster"
@@ -144,7 +144,7 @@ class MemberSnapshots:
     @property
     def ranked(self) -> list[MemberSnapshot]:
         """List those with writes of the present cluster, the newest first, also damaged ones."""
-        own = (x for x in self.by_time if x.has_writes and self.origin(x) is Origin.PRESENT)
+        own = (x for x in self.by_time if x.has_writes and self.origin(x) is SnapshotOrigin.PRESENT)
         return sorted(own, key=lambda each: each.order, reverse=True)
 
     @property
@@ -152,9 +152,13 @@ class MemberSnapshots:
         """Return the newest one that is not known to be damaged."""
         return next((each for each in self.ranked if not each.is_damaged), None)
 
-    def origin(self, snapshot: MemberSnapshot) -> Origin:
+    def origin(self, snapshot: MemberSnapshot) -> SnapshotOrigin:
         if not (snapshot.cluster_id and self.cluster_ids):
-            return Origin.UNKNOWN
+            return SnapshotOrigin.UNKNOWN
         if snapshot.cluster_id == self.cluster_ids[0]:
-            return Origin.PRESENT
-        return Origin.BEFORE_RESTORE if snapshot.cluster_id in self.cluster_ids else Origin.OTHER
+            return SnapshotOrigin.PRESENT
+        return (
+            SnapshotOrigin.BEFORE_RESTORE
+            if snapshot.cluster_id in self.cluster_ids
+            else SnapshotOrigin.OTHER
+        )

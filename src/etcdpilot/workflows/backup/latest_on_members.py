@@ -33,7 +33,7 @@ from etcdpilot.model.reports.member_snapshots import (
     Checksum,
     MemberSnapshot,
     MemberSnapshots,
-    Origin,
+    SnapshotOrigin,
     is_snapshot_name,
 )
 from etcdpilot.model.units import time_text
@@ -55,9 +55,9 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 NO_STORE = StoredBackups((), (), (), ())
 WHY_NOT_LATEST = {
-    Origin.BEFORE_RESTORE: "is from before a restore or rebuild",
-    Origin.OTHER: "is of another cluster, or from before a restore",
-    Origin.UNKNOWN: "may be of another cluster",
+    SnapshotOrigin.BEFORE_RESTORE: "is from before a restore or rebuild",
+    SnapshotOrigin.OTHER: "is of another cluster, or from before a restore",
+    SnapshotOrigin.UNKNOWN: "may be of another cluster",
 }
 
 
@@ -153,7 +153,7 @@ class LatestSearch:
     def newest_former(self) -> MemberSnapshot | None:
         """Return this cluster's snapshot from before a restore that has the highest revision."""
         found = self.found
-        former = (x for x in found.by_time if found.origin(x) is Origin.BEFORE_RESTORE)
+        former = (x for x in found.by_time if found.origin(x) is SnapshotOrigin.BEFORE_RESTORE)
         usable = (each for each in former if each.has_writes and not each.is_damaged)
         return max(usable, key=lambda each: each.order, default=None)
 

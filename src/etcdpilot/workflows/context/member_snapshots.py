@@ -15,8 +15,8 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.member_snapshots import (
     MemberSnapshot,
     MemberSnapshots,
-    Origin,
     SnapshotFolder,
+    SnapshotOrigin,
 )
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.observing.installed.snapshot_timer import marker_of, read_timer, timer_unit_of
@@ -220,7 +220,9 @@ async def add_member_snapshots(
     found = await places.search()
     stored.unexamined |= {each.place: each.unread for each in found.unread}
     stored.places += [each.place for each in found.folders if each.snapshots]
-    doubtful = [x for x in found.by_time if only_present and found.origin(x) is not Origin.PRESENT]
+    doubtful = [
+        x for x in found.by_time if only_present and found.origin(x) is not SnapshotOrigin.PRESENT
+    ]
     for each in doubtful[-1:]:
         stored.unexamined[each.name] = "It may be of another cluster, or from before a restore."
     for each in reversed(found.by_time):
