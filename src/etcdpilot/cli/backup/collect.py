@@ -22,8 +22,8 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 @with_store
 @flag("--prune", "pruning", help="Then delete old backups, according to `backup.keep`.")
 def collect(call: Invocation, url: str | None, pruning: bool) -> None:
-    """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and
-    store them. Exits with 1 if one cannot be stored."""
+    """Fetch the snapshots that the members have taken on their hosts, verify them, and store
+    them. Exits with 1 if one cannot be stored."""
     from etcdpilot.workflows.backup.prune import prune_store
 
     where = find_where(call.file, call.state, url, needs_hosts=True)

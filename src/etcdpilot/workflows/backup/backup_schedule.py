@@ -141,7 +141,8 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
             yield NotKept(member.name, "", " ".join((error.what, error.why)).strip())
             continue
         every = interval_of(wanted.schedule)
-        if wanted.scheduled and (why := why_overdue(found_there, every, context.clock.now())):
+        why = why_overdue(found_there, every, context.clock.now())
+        if why and (wanted.scheduled or context.wanted.takes_snapshots):
             log = f"journalctl -u {timer_unit(member)}"
             yield NotKept(member.name, "", f"{why}. On the host, this shows the reason: {log}")
         for found in not_collected(found_there, stored.backups, context.clock.now()):
