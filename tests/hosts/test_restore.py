@@ -12,6 +12,7 @@ from lab.support.etcd_versions import all_versions, every_line
 from lab.support.extent import FULL, LONG
 from lab.support.waits import until
 from tests.hosts.content import KEYS, content
+from tests.support.way_back import printed_way_back
 
 CLASSIC = [each.version for each in all_versions() if each.version in ("3.4.23", "3.5.30")]
 RUN = (
@@ -206,6 +207,9 @@ def test_after_a_majority_is_lost_the_cluster_is_rebuilt_from_the_remaining_memb
     site.run("recover", "quorum", "--lost", "etcd-1", *MEANT)
     states = {row["name"]: row["state"] for row in site.json_output("status")["members"]}
     assert states == {"etcd-0": "voting", "etcd-1": "absent", "etcd-2": "voting"}
+    assert "was declared lost" in site.run("doctor", code=1).stdout
+    restored = site.run("restore", "s.db", *MEANT)  # that the host is lost was said once
+    site.run(*printed_way_back(restored.stdout).restore, "--yes")
     site.lab.hosts[1].replug()
     site.lab.hosts[1].wait_until_up()
     site.apply()
