@@ -16,7 +16,7 @@ from etcdpilot.model.spec.backups import DAILY, plain_schedule
 from etcdpilot.planning.commands.maintenance import default_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.schedules import JobKind, unit_name
+from etcdpilot.state.schedules import JobKind, is_gone, unit_name
 from etcdpilot.workflows.backup.backup_schedule import require_schedule
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.timer_folders import (
@@ -143,7 +143,9 @@ def writable(chosen: SelectedCluster) -> list[str]:
     """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
-    folders += store_folders(chosen.wanted, chosen.state) + client_folders(chosen.state)
+    folders += store_folders(chosen.wanted, chosen.state)
+    # Creating a missing one could bring back the former place of a state directory that was moved.
+    folders += [each for each in client_folders(chosen.state) if not is_gone(each)]
     folders.append(str(prometheus_folder(chosen.wanted.name)))  # `monitor scrape` comes later
     return list(dict.fromkeys(folders))
 
