@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import signal
 import subprocess
 import time
@@ -13,13 +14,14 @@ from pathlib import Path
 import pytest
 import yaml
 
+from etcdpilot.features.monitor.rules import TOLERATED, VOTERS
 from lab.generators.doctor.real_faults import FAULTS, RealFault, client_of, settled
 from lab.support.extent import WRITES_PER_SECOND, only_long
 from lab.support.injection import inject
 from lab.support.load import LoadProcess
 from lab.support.local.changing import reserve_port_pairs
 from lab.support.local.commands import Folder
-from lab.support.local.raw_etcd import RawCluster, found_binaries, usual_binaries
+from lab.support.local.raw_etcd import RawCluster, found_binaries, free_ports, usual_binaries
 from tests.local.prometheus import has_data, monitored, needs_prometheus, scrape_of
 
 pytestmark = [pytest.mark.local, needs_prometheus]
@@ -52,11 +54,14 @@ def test_the_targets_of_prometheus_follow_the_members(folder: Folder) -> None:
     with monitored(folder, faster=5) as prometheus:
         before = members()
         assert prometheus.targets("etcd-dev") == before
-        folder.run("member", "replace", "etcd-1", "--yes")
+        entry = "etcd-1, client-port: {}, peer-port: {}".format(*free_ports(2))
+        file.write_text(re.sub(r"etcd-1, [^}]*", entry, file.read_text()))
+        folder.run("member", "replace", "etcd-1", "--allow-reduced-redundancy", "--yes")
         after = members()
         assert after != before
         prometheus.wait_until(lambda: prometheus.targets("etcd-dev") == after, 60)
-        prometheus.wait_until(lambda: not prometheus.ask("alerts")["alerts"], 60)
+        prometheus.wait_until(lambda: prometheus.query(f"{TOLERATED} == 1"), 60)
+        prometheus.wait_until(lambda: prometheus.query(f"{VOTERS} == 3"), 60)
 
         # An edit that is not applied is no member, and a cluster that is down keeps its targets.
         file.write_text(file.read_text().replace("members:\n", f"members:\n{PLANNED_MEMBER}"))
