@@ -8,8 +8,10 @@ from lab.generators.simulate import advice, commands
 from lab.generators.simulate.copies import draw_copies
 from lab.generators.simulate.copy_faults import ALL_DRAFTS
 from lab.generators.simulate.drawing import Action, draw, draw_half_done, draw_lost_hosts
+from lab.generators.simulate.operated import sequences as operated
+from lab.generators.simulate.regrets import draw_regret
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink, story
-from lab.generators.simulate.unsettling import unsettled
+from lab.generators.simulate.unsettling import unsettled, unsettled_operator
 from lab.support.extent import in_turn, long_case, only_long
 
 SEEDS = [
@@ -46,6 +48,19 @@ def test_each_command_is_drawn_after_a_pending_edit_and_with_a_failed_probe():
     expected = {*commands.CHANGING, *commands.MAINTAINING, *commands.REVOKING, "repair"}
     assert expected <= {action.name for before, action in pairs if before.name in ALL_DRAFTS}
     assert expected <= {action.name for _, action in pairs if action.failed_probe}
+
+
+def test_mistakes_their_ways_back_and_the_operator_meet_failed_probes():
+    regrets = [
+        action for seed in range(100) for action in unsettled(draw_regret(seed), seed).actions
+    ]
+    probed = {action.name.split()[0] for action in regrets if action.failed_probe}
+    assert {"mistake", "interrupt", "cancel", "regret", "prune"} <= probed
+
+    stories = [unsettled_operator(operated.draw(seed), seed).happenings for seed in range(300)]
+    pairs = [pair for each in stories for pair in pairwise(each)]
+    assert {"approve", "request", "lose"} <= {each.name for _, each in pairs if each.failed_probe}
+    assert any(x.name == "option" and not x.has_round and y.name == "approve" for x, y in pairs)
 
 
 @only_long

@@ -4,9 +4,11 @@ import argparse
 import gc
 import multiprocessing
 import os
+import random
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ProcessPoolExecutor
+from dataclasses import replace
 from functools import partial
 
 from lab.generators.simulate import drawing
@@ -18,7 +20,7 @@ from lab.generators.simulate.protecting import protected
 from lab.generators.simulate.regrets import draw_regret
 from lab.generators.simulate.sequence import FAILED, live, shrink, story
 from lab.generators.simulate.site import open_site
-from lab.generators.simulate.unsettling import unsettled
+from lab.generators.simulate.unsettling import unsettled, unsettled_operator
 from lab.support.regret.judge import tally
 
 DEAD_END_RATE = 2 / 3000  # any loss fails
@@ -57,13 +59,22 @@ def draw_protected(draw, seed):
     return protected(draw(seed), seed)
 
 
+def draw_guards(draw, seed):
+    """In half of the sequences, the start guards get answers from former peers."""
+    return replace(draw(seed), guards_reach_peers=random.Random(f"guards {seed}").random() < 0.5)
+
+
 def draw_unsettled(draw, seed):
     return unsettled(draw(seed), seed)
 
 
+def draw_unsettled_operator(seed):
+    return unsettled_operator(operated.draw(seed), seed)
+
+
 def tools_for(draw):
     """Return the functions that open a site, live through a sequence, and simplify one."""
-    if draw is operated.draw:
+    if draw in (operated.draw, draw_unsettled_operator):
         return operated_site, operated.live, operated.simpler
     return open_site, live, drawing.simpler
 
@@ -129,8 +140,10 @@ def command(options):
     draw = draw_learner if options.learner else draw
     draw = draw_regret if options.regret else draw
     draw = partial(draw_protected, draw) if options.protected else draw
+    draw = partial(draw_guards, draw)
     draw = draw if options.settled else partial(draw_unsettled, draw)
-    draw = operated.draw if options.operator else draw
+    if options.operator:
+        draw = operated.draw if options.settled else draw_unsettled_operator
     if options.runs == 1:
         text, ending = shrunk_story(draw, options.seed, shrinks=options.shrink > 0)
         print(text)

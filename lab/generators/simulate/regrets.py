@@ -5,6 +5,7 @@ import re
 from dataclasses import replace
 
 from etcdpilot.model.spec.pods import VOLUME_PATH
+from lab.generators.simulate.actions import failing
 from lab.generators.simulate.copies import ALL_HOSTS, VARIANTS
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.user import Harm
@@ -64,6 +65,7 @@ def act(user, action):
         return
     user.say(action.name)
     user.regret = user.regret or SimulatedRegret(user)
+    user.regret.failed_probe = action.failed_probe
     try:
         user.regret.carry_out(words)
     except Irreversible as problem:
@@ -108,12 +110,24 @@ class SimulatedRegret(RegretJudge):
     def __init__(self, user):
         super().__init__()
         self.user, self.selection = user, user.site.selection
+        self.failed_probe = None
 
     def type(self, words, killed_at=0):
+        """A command that fails beside a failed probe is typed again when that works.
+
+        So each mistake and each way back may stop at what it cannot read, but must lose nothing.
+        """
         if words[0] in ("repair", "undo") and "--yes" not in words:  # it has no terminal
             words = (*words, "--yes")
+        printed = ""
+        if self.failed_probe and words[:2] != ("backup", "list"):
+            with failing(self.user, *self.failed_probe):
+                result = self.user.type_literally(words, killed_at)
+            if result.code <= 0:
+                return Output(result.code, result.text)
+            printed = result.text
         result = self.user.type_literally(words, killed_at)
-        return Output(result.code, result.text)
+        return Output(result.code, printed + result.text)
 
     def type_and_kill(self, words, percent):
         return self.type(words, 1 + percent * MOMENTS_OF_RESTORE // 100)

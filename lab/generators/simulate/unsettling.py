@@ -9,10 +9,12 @@ from dataclasses import replace
 from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REPAIRING
 from lab.generators.simulate.copy_faults import ALL_DRAFTS
 from lab.generators.simulate.drawing import EDITS, PICKS, Action, draw_command
+from lab.generators.simulate.operated.sequences import REQUESTS, Happening
 from lab.generators.simulate.world.probes import PROBES
 from lab.support.regret.judge import VERBS
 
 COMMANDS = (*CHANGING, *EDITS, *LOOKING, *MAINTAINING, *REPAIRING)
+ASKING = ("request", "approve", *REQUESTS)
 WITH_EDIT, WITH_FAILED_PROBE = 0.3, 0.25
 WITH_REVOCATION = 0.25
 
@@ -26,12 +28,8 @@ def unsettled(sequence, seed):
         first_edit = len(names)
     actions = []
     for place, action in enumerate(sequence.actions):
-        if action.name.partition(" ")[0] in VERBS:  # its judge expects that the way back works
-            if chance.random() < WITH_EDIT:
-                actions.append(Action(chance.choice(ALL_DRAFTS), chance.randrange(PICKS)))
-            actions.append(action)
-            continue
-        if action.name not in COMMANDS or action.outdated:
+        is_command = action.name in COMMANDS or action.name.partition(" ")[0] in VERBS
+        if not is_command or action.outdated:
             actions.append(action)
             continue
         if chance.random() < WITH_EDIT and place >= first_edit:
@@ -60,3 +58,19 @@ def with_revocation(sequence, seed):
     if chance.random() < WITH_EDIT:
         added.insert(0, Action(chance.choice(ALL_DRAFTS), chance.randrange(PICKS)))
     return replace(sequence, actions=(*actions[:place], *added, *actions[place:]))
+
+
+def unsettled_operator(sequence, seed):
+    """Let probes fail in some rounds, and edit the spec just before some requests and approvals.
+
+    Such an edit is pending, because no round comes between the two.
+    """
+    chance = random.Random(f"unsettled {seed}")
+    happenings = []
+    for happening in sequence.happenings:
+        if happening.name in ASKING and chance.random() < WITH_EDIT:
+            happenings.append(Happening(chance.choice(("option", "upgrade")), has_round=False))
+        failed_probe = (chance.choice(list(PROBES)), chance.randrange(PICKS))
+        fails = happening.has_round and chance.random() < WITH_FAILED_PROBE
+        happenings.append(replace(happening, failed_probe=failed_probe) if fails else happening)
+    return replace(sequence, happenings=tuple(happenings))

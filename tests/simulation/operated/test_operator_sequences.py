@@ -8,8 +8,15 @@ from etcdpilot.features.operator import conditions, lookout, proposals, status_w
 from etcdpilot.features.operator.round import Round
 from etcdpilot.features.operator.verdict import RoundVerdict
 from etcdpilot.workflows.context import resources
-from lab.generators.simulate.operated.sequences import draw, draw_story, live
+from lab.generators.simulate.operated.sequences import (
+    Happening,
+    OperatorSequence,
+    draw,
+    draw_story,
+    live,
+)
 from lab.generators.simulate.sequence import FAILED, story
+from lab.generators.simulate.variants import Variant
 from lab.support.extent import FULL, LONG, QUICK, only_long
 
 pytestmark = pytest.mark.timeout(2400)
@@ -27,6 +34,19 @@ def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_
     for seed in range(1, last_seed() + 1):
         run = live(site, draw(seed))
         assert run.ending != FAILED, story(seed, draw(seed), run)
+
+
+def test_an_approved_recovery_leaves_an_edit_pending_although_keys_cannot_be_hashed(site):
+    happenings = (
+        Happening("wipe", 0, has_round=False),
+        Happening("wipe", 1),
+        Happening("option", has_round=False),
+        Happening("approve"),  # the edit has outdated that plan
+        Happening("approve", failed_probe=("its hash", 45)),
+    )
+    run = live(site, OperatorSequence(happenings, Variant(in_pods=True, tls="off")))
+    assert run.ending != FAILED, f"{run.transcript}\n{run.problem}"
+    assert "begins: recover quorum" in run.transcript
 
 
 RARE = {

@@ -7,8 +7,9 @@ import re
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from etcdpilot.model.plans.events import Started
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
+from etcdpilot.model.steps.steps import StartMembers
 from lab.generators.simulate import drift
 from lab.generators.simulate.health import faults
 from lab.generators.simulate.operated import advice_judge
@@ -16,6 +17,8 @@ from lab.generators.simulate.world.kubernetes.objects import name_of
 from lab.generators.simulate.world.ledger import EVERYTHING
 from lab.generators.simulate.world.machine import FATAL_OPTION
 
+# While one of these fails, a member that works cannot be told from one that does not.
+SIGNS_OF_LIFE = ("its status", "reading its keys")
 HOUR = 3600  # the schedule of the backups
 # How old the facts of a status may be. In a round, the lock of a killed one takes 30 s to expire.
 AFTER_ROUND, IN_ROUND = 5.0, 45.0
@@ -39,6 +42,8 @@ class Judge:
         self.store_retried_by = 0  # after an outage of the store
         self.truths = {}  # when each was last seen
         self.spent = set()  # digests that were approved in a round after which the old cluster ran
+        self.is_restoring = False  # from the stop of the old members to the start of the new ones
+        self.ever_run = set()  # the releases and options that members have had
         self.has_switched = False  # old members were stopped, and no cluster has served since
 
     def require(self, holds, problem):
@@ -55,7 +60,20 @@ class Judge:
         has_fault = has_fault or drift.cuts_off_clients(self.owner)
         truth = Truth(serves, not has_fault, working)
         self.truths[truth] = self.world.seconds
+        self.check_restored_settings()
         return truth
+
+    def check_restored_settings(self):
+        """A restore starts all members at once, so it must not try out an edit of the spec."""
+        running = {each[1:] for each in self.settings()}
+        if self.is_restoring and self.ever_run:
+            self.require(running <= self.ever_run, "A restore has applied a pending edit.")
+        self.ever_run |= running
+
+    @property
+    def is_blind(self):
+        probe = self.world.failed_probe
+        return probe is not None and probe.name in SIGNS_OF_LIFE
 
     def backups(self):
         """Return the times of the backups in the store, by the names of their manifests."""
@@ -75,6 +93,7 @@ class Judge:
         self.world.kubernetes.operator_events = ()
         self.first_settings = self.settings()
         self.has_switched &= self.world.leader is None
+        self.is_restoring &= self.has_switched
 
     def settings(self):
         return {
@@ -91,6 +110,10 @@ class Judge:
         """Only the switch of a restore may end the quorum, and only while it is approved."""
         promises, owner = self.world.promises, self.owner
         promises.may_stop = isinstance(event.step, SwitchToRestoredCluster)
+        if isinstance(event, Done) and isinstance(event.step, StartMembers):
+            self.see_world()
+            self.is_restoring = False
+        self.is_restoring |= promises.may_stop
         if not (promises.may_stop and isinstance(event, Started)) or self.has_switched:
             return
         self.has_switched = True
@@ -118,6 +141,8 @@ class Judge:
         truths = self.recent(age)
         said, working = self.owner.conditions, self.owner.status.get("workingVoters")
         possible = {"Unknown", *(str(each.serves) for each in truths)}
+        if self.is_blind:  # it may see less than there is, but not more
+            possible.add("False")
         self.require(said["Available"] in possible, f"{when}, Available is wrong.")
         may_serve = any(each.serves for each in truths)
         self.require(said["Ready"] != "True" or may_serve, f"{when}, Ready hides an outage.")
@@ -125,16 +150,18 @@ class Judge:
         self.require(
             said["Degraded"] != "False" or may_be_sound, f"{when}, Degraded hides a fault."
         )
-        self.require(
-            working in {None, *(each.working for each in truths)},
-            f"{when}, workingVoters is wrong.",
-        )
+        counts = {each.working for each in truths}
+        if self.is_blind:
+            counts.update(range(max(counts, default=0)))
+        self.require(working in {None, *counts}, f"{when}, workingVoters is wrong.")
 
     def after_round(self):
         owner, truth = self.owner, self.see_world()
         said, status = owner.conditions, owner.status
         self.compare(AFTER_ROUND, "After a round")
         self.check_metrics()
+        if self.is_blind:
+            return
         is_steady = list(self.truths) == [truth] and truth.is_sound
         self.require(said["Degraded"] != "Unknown", "After a round, Degraded is unknown.")
         is_fresh = max(self.backups(), default=0) > self.world.now - 2 * HOUR

@@ -3,6 +3,7 @@
 import math
 import random
 import traceback
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -81,6 +82,7 @@ class Happening:
     meanwhile: str = ""
     step: int = 1
     has_round: bool = True
+    failed_probe: tuple[str, int] | None = None  # in that round: see `unsettling.py`
 
 
 @dataclass(frozen=True)
@@ -183,7 +185,10 @@ def act(owner, happening):
         return
     moment = Started if happening.meanwhile in EDITS and happening.pick % 2 else Done
     other = happening.meanwhile and partial(happen, owner, happening.meanwhile, happening.pick // 5)
-    owner.round(killed_at=happening.killed_at, meanwhile={(moment, happening.step): other})
+    with (
+        actions.failing(owner, *happening.failed_probe) if happening.failed_probe else nullcontext()
+    ):
+        owner.round(killed_at=happening.killed_at, meanwhile={(moment, happening.step): other})
     if happening.killed_at and happening.pick % 3:
         owner.restart_operator()
 
@@ -252,6 +257,7 @@ def live(site, sequence):
 def simpler(sequence):
     for place, each in enumerate(sequence.happenings):
         before, after = sequence.happenings[:place], sequence.happenings[place + 1 :]
-        for instead in ((), (replace(each, killed_at=0),), (replace(each, meanwhile=""),)):
+        plain = ({"killed_at": 0}, {"meanwhile": ""}, {"failed_probe": None})
+        for instead in ((), *((replace(each, **change),) for change in plain)):
             if instead != (each,):
                 yield replace(sequence, happenings=(*before, *instead, *after))

@@ -32,7 +32,7 @@ class Sandbox:
         self.service = node.services[self.name] = Service(is_enabled=True)
         service = spec.get("subdomain", "prod-peers")  # a forward reaches any pod by its name
         address = f"{self.name}.{service}.{pod['metadata']['namespace']}.svc"
-        self.machine = Machine(address, services={"etcd": self.service})
+        self.machine = Machine(address, node=node.address, services={"etcd": self.service})
         self.release = self.container["image"].rpartition(":v")[2]
         self.machine.releases["/usr/local/bin"] = self.release
         self.synced = (None, 0.0)  # the version of the pod, and the time
