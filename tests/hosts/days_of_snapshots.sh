@@ -27,6 +27,7 @@ chmod +x /root/days/etcdctl
 
 grow() {
     if [ "$kind" = real ]; then
+        [ "$day" -ge 40 ] || return 0 # until then, all snapshots fit
         head -c 100000 /dev/zero | tr '\0' x | "$etcdctl" "$@" put "key-$day" >/dev/null
         return
     fi
