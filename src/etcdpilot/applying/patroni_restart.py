@@ -79,9 +79,12 @@ async def stop(
     note_held(context.state, held)
     hosts = [consumer_of(title, context) for title in titles]
     stops = (run(each, "stopping Patroni", stop_command(each)) for each in hosts)
-    for result in await asyncio.gather(*stops, return_exceptions=True):
-        if isinstance(result, BaseException):
-            raise result
+    results = await asyncio.gather(*stops, return_exceptions=True)
+    failures = {x: error for x, error in zip(titles, results, strict=True) if error is not None}
+    for error in failures.values():
+        stopped = tuple(title for title in held.stopped if title not in failures)
+        note_held(context.state, replace(held, stopped=stopped))
+        raise error
     return held
 
 
@@ -145,13 +148,6 @@ def may_pause(cluster: PatroniCluster, context: StepContext) -> bool:
     return all(consumer_of(node.consumer, context).pauses for node in cluster.nodes)
 
 
-async def pause(cluster: PatroniCluster, held: HeldPatroni, context: StepContext) -> None:
-    """Pause the failover. A note on a host says that this is not the user's pause."""
-    if not held.is_paused_by_user:
-        await note_pause(cluster.nodes[0], context, paused=True)
-    await set_pause(cluster.prefix, context, paused=True)
-
-
 async def note_pause(node: PatroniNode, context: StepContext, *, paused: bool) -> None:
     consumer = consumer_of(node.consumer, context)
     async with open_consumer(consumer) as host:
@@ -161,10 +157,16 @@ async def note_pause(node: PatroniNode, context: StepContext, *, paused: bool) -
 async def paused(
     cluster: PatroniCluster, held: HeldPatroni, context: StepContext
 ) -> PatroniCluster:
-    """Pause the failover, and return the cluster when all that run know of it, or time is up."""
+    """Pause the failover, and return the cluster when all that run know of it, or time is up.
+
+    Only then has the primary's Patroni disarmed its watchdog. A note on a host says that this is
+    not the user's pause.
+    """
     if not may_pause(cluster, context) or not (await read_keys(cluster.prefix, context)).has_config:
         return cluster
-    await pause(cluster, held, context)
+    if not held.is_paused_by_user:
+        await note_pause(cluster.nodes[0], context, paused=True)
+    await set_pause(cluster.prefix, context, paused=True)
     deadline = context.clock.monotonic() + PAUSE_SECONDS
     while context.clock.monotonic() < deadline:
         cluster = await look_again(cluster, context)
@@ -250,7 +252,8 @@ class Restart:
             note_released(context.state, prefix)
             return
         unread = tuple(each.consumer for each in self.cluster.unread)
-        note_held(context.state, replace(self.held, why_left=why, unread=unread))
+        held = context.state.read(CONSUMER_RESTARTS).held_at(prefix) or self.held
+        note_held(context.state, replace(held, why_left=why, unread=unread))
         context.problems.append(why)
         for title in unread:  # the record of the whole cluster stands for them
             note_outcome(context.state, title)
@@ -259,8 +262,8 @@ class Restart:
         """Stop every Patroni, delete the leader key if all hosts are known, and start them."""
         context, prefix = self.context, self.cluster.prefix
         titles = [node.consumer for node in patroni_order.to_restart(self.cluster)]
-        if titles and self.cluster.primaries and may_pause(self.cluster, context):
-            await pause(self.cluster, self.held, context)
+        if titles and self.cluster.primaries:
+            await paused(self.cluster, self.held, context)
         running = [node for node in self.cluster.nodes if node.runs and node.can_stop]
         self.held = await stop(running, replace(self.held, nodes=self.cluster.nodes), context)
 

@@ -126,6 +126,10 @@ def test_coredns_answers_from_current_data_while_members_and_certificates_change
         if "missing content-type field" in names.log.read_text():
             pytest.xfail("CoreDNS lost a member in mid-answer: docs/reference/other-programs.md")
         assert not names.failures, names.log.read_text()
+        cluster.run("backup", "save")
+        put_address(cluster, "10.0.0.3")
+        assert "restart coredns" in cluster.run("restore", "latest", "--yes", "--details").out
+        names.wait_for("10.0.0.2")
     finally:
         names.stop()
         cluster.file.write_text(cluster.file.read_text().replace(listed, ""))
