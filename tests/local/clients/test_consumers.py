@@ -139,6 +139,7 @@ def put_address(cluster: Cluster, address: str) -> None:
     cluster.run("ctl", "--", "put", "/skydns/org/example/www", f'{{"host": "{address}"}}')
 
 
+@only_long
 @needs_patroni
 @pytest.mark.timeout(240)
 def test_the_failover_of_patroni_is_paused_while_members_are_defragmented(
