@@ -1,6 +1,6 @@
 """Holds Patroni back while etcd's data is replaced, and starts it again afterwards.
 
-`planning/converge/patroni_order.py` decides, and says why that order is safe. A failure here is
+`model/plans/patroni_order.py` decides, and says why that order is safe. A failure here is
 noted as a problem, and stops no plan.
 """
 
@@ -15,13 +15,13 @@ from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.patroni_keys import delete_leadership, read_keys, set_pause
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.plans import patroni_order
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.state.consumer_restarts import HeldPatroni
 from etcdpilot.model.state.patroni import PatroniCluster, PatroniKeys, PatroniNode, UnreadHost
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.consumer_steps import HoldPatroni, RestartPatroni, UpdateConsumer
 from etcdpilot.observing.installed.patroni_nodes import clusters_of, look_at_node, look_at_patroni
-from etcdpilot.planning.converge import patroni_order
 from etcdpilot.rendering.patroni_commands import start_command, stop_command, stop_postgres_command
 from etcdpilot.state.consumer_restarts import note_held, note_outcome, note_prefixes, note_released
 from etcdpilot.state.paused import note_resumed

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from etcdpilot.model.plans import patroni_order as order
 from etcdpilot.model.state.consumer_restarts import HeldPatroni
 from etcdpilot.model.state.patroni import PatroniCluster, PatroniKeys, PatroniNode, UnreadHost
 from etcdpilot.observing.installed.patroni_nodes import clusters_of, parse_node
-from etcdpilot.planning.converge import patroni_order as order
 from tests.unit.applying.sample_patroni import PATRONI
 
 PREFIX = "/service/main"

@@ -20,10 +20,10 @@ from etcdpilot.model.steps.step_facts import DataEffect, Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.clocks import late_clock_refusals
-from etcdpilot.planning.checks.consumer_restarts import with_consumer_restarts
 from etcdpilot.planning.checks.data import empty_restart_refusals
 from etcdpilot.planning.checks.deleted_data import with_deleted_files_kept
 from etcdpilot.planning.checks.failover import with_failover_paused
+from etcdpilot.planning.checks.held_patroni import with_held_patroni_started
 from etcdpilot.planning.checks.learners import (
     learner_support_refusals,
     promotion_refusals,
@@ -174,7 +174,7 @@ def plan_of(
 
     if steps or not all_refusals:
         steps = with_control_plane(inputs, steps)
-        steps = with_consumer_restarts(inputs, steps)
+        steps = with_held_patroni_started(inputs, steps)
         steps = with_failover_paused(inputs, steps)
         steps = with_services_tried(inputs, steps)
         steps = with_deleted_files_kept(inputs, tuple(with_running_members(inputs, steps)))

@@ -15,7 +15,6 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import lifetimes
 from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
 from etcdpilot.planning.checks.clocks import late_clock_warnings
-from etcdpilot.planning.checks.consumer_restarts import with_held_patroni_retried
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
 from etcdpilot.planning.checks.deleted_data import deleted_data_warnings
 from etcdpilot.planning.checks.files import option_refusals
@@ -36,6 +35,7 @@ from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands import up
 from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge import new_cluster
+from etcdpilot.planning.converge.consumer_restarts import with_held_patroni_retried
 from etcdpilot.planning.converge.consumers import (
     consumer_changes,
     consumer_refusals,

@@ -53,6 +53,7 @@ from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.commands.restore_input import RestoreInput
 from etcdpilot.planning.commands.restore_refusals import restore_refusals
 from etcdpilot.planning.commands.restore_warnings import restore_warnings
+from etcdpilot.planning.converge.consumer_restarts import with_consumer_restarts
 from etcdpilot.planning.converge.members import is_used_again, needs_binary, voting
 from etcdpilot.planning.converge.returned import set_aside_steps
 from etcdpilot.planning.converge.schedule import schedule_steps
@@ -85,9 +86,8 @@ def restore_plan(before: PlanningInput, restore: Restore, *, in_repair: bool = F
         return plan_of(formed, refusals=refusals, without=without)
     if not inputs.begun:
         without = {**without, "login": "The users of the old cluster are replaced, too."}
-    return plan_of(
-        formed, restore_steps(inputs), warnings=restore_warnings(inputs), without=without
-    )
+    steps = with_consumer_restarts(inputs, tuple(restore_steps(inputs)))
+    return plan_of(formed, steps, warnings=restore_warnings(inputs), without=without)
 
 
 def may_have_served(observed: Observation, restore: Restore) -> bool:

@@ -14,12 +14,12 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.restore_record import V2_IS_MISSING
 from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
 from etcdpilot.planning.checks.certificates import authority_steps
-from etcdpilot.planning.checks.consumer_restarts import restart_warnings
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.v2_api import serving_v2
 from etcdpilot.planning.commands.restore_input import RestoreInput
+from etcdpilot.planning.converge.consumer_restarts import restart_warnings
 from etcdpilot.planning.converge.returned import returned_warnings
 from etcdpilot.platforms.registry import platform_of
 

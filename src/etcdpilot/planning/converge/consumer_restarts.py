@@ -18,46 +18,21 @@ from etcdpilot.model.steps.consumer_steps import (
     UpdateConsumer,
 )
 from etcdpilot.model.steps.restore_steps import ProveRestored, SwitchToRestoredCluster
-from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
+from etcdpilot.planning.checks.held_patroni import ends_in_service
+from etcdpilot.planning.converge.consumers import updates_due
 
 Steps = tuple[Step, ...]
 BECAUSE = "etcd's data is replaced"
 
 
 def with_consumer_restarts(inputs: PlanningInput, steps: Steps) -> Steps:
-    """Add the consumers' steps to a restore, or the start of Patroni that one has left undone.
-
-    A rehearsal gets none: its cluster file may still list the consumers of production.
-    """
-    if inputs.recorded.is_rehearsal or not inputs.wanted.known_consumers:
-        return steps
-    if any(isinstance(step, ProveRestored) for step in steps):
-        return around_restore(inputs, steps)
-    held = inputs.recorded.consumer_restarts.of(inputs.wanted.known_consumers).held
-    programs = tuple(name for each in held if not each.why_left for name in each.programs)
-    is_planned = any(isinstance(step, RestartPatroni) for step in steps)
-    if programs and not is_planned and ends_in_service(inputs, steps):
-        return (*steps, RestartPatroni(programs, "an interrupted restore has held it back"))
-    return steps
-
-
-def ends_in_service(inputs: PlanningInput, steps: Steps) -> bool:
-    """Tell whether the cluster has a quorum after these steps, and no restore is to replace it."""
-    after = inputs.observed.membership
-    for step in steps:
-        after = step.after(after)
-    starts = any(isinstance(step, StartMembers) for step in steps)
-    ends = any(Trait.ENDS_CLUSTER in step.traits for step in steps)
-    return after.quorum.holds and not ends and (starts or not inputs.recorded.is_between_clusters)
-
-
-def around_restore(inputs: PlanningInput, steps: Steps) -> Steps:
     """Hold Patroni before the old cluster stops, and restart all consumers after the checks.
 
-    The last of them completes the restore, so that the same command repeats them after a kill.
+    The last of them completes the restore, so that the same command repeats them after a kill. A
+    rehearsal gets none: its cluster file may still list the consumers of production.
     """
-    restarts = list(restarts_after_restore(inputs))
+    restarts = [] if inputs.recorded.is_rehearsal else list(restarts_after_restore(inputs))
     if not restarts:
         return steps
     planned: list[Step] = []
@@ -86,8 +61,6 @@ def restarts_after_restore(inputs: PlanningInput) -> Iterator[RestartPatroni | R
 
     Each also gets the endpoints and certificates that it lacks, as at another site.
     """
-    from etcdpilot.planning.converge.consumers import updates_due
-
     due = {update.consumer: update for update in updates_due(inputs)}
     if programs := patroni_programs(inputs):
         hosts = (each.title for each in inputs.wanted.consumers if each.is_patroni_on_host)
