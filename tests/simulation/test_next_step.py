@@ -179,12 +179,12 @@ def test_without_most_hosts_and_the_state_the_next_step_is_to_get_the_state(begi
     assert "state take-over" in document_of(user, "doctor")["next_step"]["remedy"]
 
 
-def test_a_waiting_restart_does_not_hide_the_question_about_a_lost_node(begin):
+def test_a_waiting_restart_does_not_hide_the_replacement_on_a_lost_node(begin):
     user = broken(begin(in_pods=True), "lose wipe")
     user.type("recover quorum --lost etcd-0")
     edit(user, "option", 0)
-    assert document_of(user, "doctor")["next_step"]["topic"] == "lost-host"
-    assert repair(user, answers=True).code == 0, user.transcript[-1]
+    assert "Replace the member" in document_of(user, "doctor")["next_step"]["remedy"]
+    assert repair(user).code == 0, user.transcript[-1]
 
 
 def test_a_leaving_member_is_started_for_the_quorum_if_no_node_takes_another(begin):

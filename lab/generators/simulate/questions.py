@@ -97,8 +97,9 @@ def lacks_input(user, error):
             is_gone = any(release not in each.releases.values() for each in machines)
             return is_gone and not user.site.read()["etcd"]["version"].startswith(release)
         case ["pki", "request", *rest] if user.site.variant.tls == "requested":
-            bare = (x for x in user.members if not user.world.machines[x["host"]].unit("etcd"))
-            return any(f"{each['name']}={each['host']}" in rest for each in bare)
+            # The host of `--new-host` is not in the cluster file yet.
+            hosts = (word.partition("=")[2] for word in rest if "=" in word)
+            return any(not user.world.machines[host].unit("etcd") for host in hosts)
     return False
 
 

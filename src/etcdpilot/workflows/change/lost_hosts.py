@@ -127,6 +127,17 @@ async def still_lost(context: ClusterContext, declared: Collection[str] = ()) ->
     return left_out(context)
 
 
+async def record_late_silence(context: LockedContext, declared: Collection[str]) -> None:
+    """After a restore, record the `declared` members whose nodes have only now fallen silent.
+
+    For the first 40 s after a node is lost, Kubernetes still shows its pods as running.
+    """
+    if context.wanted.pods is not None and set(declared).difference(recorded_lost(context)):
+        assume_lost(context, hosts_of_members(context, declared))
+        await still_lost(context)
+        context.state.keep_assumed()
+
+
 def record_returns(context: ClusterContext, command: str) -> None:
     """Write that hosts are back, for a command that changes nothing else.
 

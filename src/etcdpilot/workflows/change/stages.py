@@ -27,7 +27,7 @@ from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, 
 from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Origin
-from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts
+from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts, record_late_silence
 from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
@@ -63,6 +63,7 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
             record_completion(context)
             text = forget_replaced(file, wanted)
     elif stage.change.command in RESTORES:
+        await record_late_silence(context, stage.change.lost)
         restore = last_restore(context.state)
         if restore:
             note_new_addresses(context.wanted, context.state, dict(restore.kept))
