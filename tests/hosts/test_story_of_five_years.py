@@ -41,7 +41,7 @@ def test_a_colleague_adopts_and_restores_it(
 ) -> None:
     colleague = five_years_later(three_hosts, tmp_path, has_auth=has_auth)
     bring_deleted_keys_back(colleague)
-    rebuild_after_the_loss_of_all_data(colleague)
+    rebuild_after_the_loss_of_all_data(colleague, has_auth=has_auth)
     restore_a_later_snapshot(colleague)
 
 
@@ -95,7 +95,7 @@ def bring_deleted_keys_back(colleague: Reader) -> None:
     assert all(keys_of(host) == ORDERS for host in lab.hosts)
 
 
-def rebuild_after_the_loss_of_all_data(colleague: Reader) -> None:
+def rebuild_after_the_loss_of_all_data(colleague: Reader, *, has_auth: bool) -> None:
     hosts = colleague.site.lab.hosts
     for host in hosts:
         host.output_of("systemctl stop etcd && rm -r /var/lib/etcd/member")
@@ -103,6 +103,8 @@ def rebuild_after_the_loss_of_all_data(colleague: Reader) -> None:
     assert "the snapshot etcd-" in " ".join(advice.split())
     assert colleague.guide("recover/restore").command("etcdpilot adopt 10.0.1.10") in advice
     colleague.follow("recover/restore", "etcdpilot adopt 10.0.1.10")
+    if has_auth:
+        colleague.follow("recover/restore", "etcdpilot state take-over --this-copy")
     colleague.follow("recover/restore", "etcdpilot repair")
     assert all(keys_of(host) == ORDERS for host in hosts)
 

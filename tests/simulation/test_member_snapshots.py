@@ -272,3 +272,17 @@ def test_restore_with_hosts_prints_a_way_that_works(begin):
     user.site.file.write_text(user.site.run(tuple(adopting.split())).out)
     restored = user.site.run(("restore", "latest", "--yes", *user.site.selection))
     assert restored.code == 0 and has(user, write), restored.text
+
+
+def test_a_cluster_whose_members_have_changed_is_rebuilt_without_data_and_state(begin):
+    user = begin()
+    must(user, f"member add {HOSTS[3]}")
+    write = midnight(user)
+    for number in range(4):
+        fault(user, "wipe", number)
+    lose_state(user)
+    adoption = user.site.run(("adopt", *HOSTS[:4]))
+    assert adoption.code == 0, adoption.text
+    user.site.file.write_text(adoption.out)
+    repaired = user.site.run(("repair", "--yes", "--accept-data-loss", *user.site.selection))
+    assert repaired.code == 0 and has(user, write), repaired.text

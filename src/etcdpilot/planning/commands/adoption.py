@@ -39,6 +39,7 @@ class AdoptionCandidate:
     refuses_login: bool = False  # so it has a quorum
     start: StartEvidence | None = None
     certificates: tuple[UsedCertificate, ...] = ()
+    noted_id: str = ""  # the cluster ID in the marker of etcdpilot; read only with `start`
 
     @property
     def host(self) -> str:
@@ -104,6 +105,9 @@ def identify(
     require_no_split(readings, live)
     cluster = next((each.cluster_id for each in readings if each.cluster_id), "")
     entries, doubt = tuple(live) or stored_list(readings), ""
+    noted = {each.noted_id for each in readings} - {""}
+    if not (cluster or entries) and len(noted) == 1:
+        (cluster,) = noted  # after a change of the members, the options no longer give it
     if not (cluster and entries):
         cluster, entries, doubt = from_options(readings, cluster, entries)
     read = [AdoptedMember(entry_of(x, entries, readings), x.member, x) for x in readings]

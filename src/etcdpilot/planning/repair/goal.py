@@ -36,6 +36,10 @@ FROM_RECORD = re.compile(
     r"|([a-z-]+-urls|extra-names)\[.*\]|options(\..*)?|paths\.[a-z-]+|service\.(user|name|unit)))?"
     r"|etcd\.source\.directory|tls\.(?!signer|given).*|auth(?!.*password).*|backup\.(stream\.)?keep.*"
 )
+# What `adopt` writes out, although the lost cluster file had it by default or in its state.
+FOUND_BY_ADOPTION = re.compile(
+    r"token$|tls\.(?!mode$)|hosts\.service\.(unit|user)$|backup\.on-members"
+)
 BESIDE_MEMBERS = ("auth", "backup", "consumers")
 
 
@@ -83,7 +87,7 @@ def goal_settings(
         key = edit.key
         if is_in_force and IN_MEMBER_FILES.match(key):
             return True
-        if is_adopted_again and key.startswith("tls.") and key != "tls.mode":
+        if is_adopted_again and FOUND_BY_ADOPTION.match(key):
             return True
         if RELEASE.match(key) and ran.get(VERSION) != file.get(VERSION):
             return inputs.wanted.version in releases(inputs).values()

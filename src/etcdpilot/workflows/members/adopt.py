@@ -37,7 +37,7 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import printable
-from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
+from etcdpilot.model.state.observation import EtcdObservation, LoginRefused, Marker
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.installed.adoptable_members import (
     certificates_of,
@@ -309,8 +309,13 @@ async def reading_of(
             return reading
     start = await start_evidence(host, member)
     release = reading.release or await release_of(host, member, start)
+    marker = await usual_marker(host)
     return replace(
-        reading, release=release, refuses_login=isinstance(status, LoginRefused), start=start
+        reading,
+        release=release,
+        refuses_login=isinstance(status, LoginRefused),
+        start=start,
+        noted_id=marker.cluster_id if marker and marker.member == member.name else "",
     )
 
 
@@ -391,11 +396,15 @@ def needs_password(readings: Sequence[AdoptionCandidate], ca_key: str) -> bool:
 
 async def former_name(host: SshHost) -> str:
     """The name of a cluster that etcdpilot built, and whose cluster file was lost."""
+    marker = await usual_marker(host)
+    return marker.cluster if marker else USUAL_NAME
+
+
+async def usual_marker(host: SshHost) -> Marker | None:
     try:
-        marker = await content_or_nothing(host, "/etc/etcd/etcdpilot.json")
-        return read_marker(marker.decode()).cluster
+        return read_marker((await content_or_nothing(host, "/etc/etcd/etcdpilot.json")).decode())
     except ValueError:
-        return USUAL_NAME
+        return None
 
 
 async def has_api_server(host: SshHost) -> bool:
