@@ -91,7 +91,7 @@ def install(
     `backup.stream`, this also installs a service that runs `backup stream`. If `upkeep.notify` is
     new or has changed, a test message is sent as the timer would send it.
     """
-    from etcdpilot.cli.upkeep.backups import set_up_backups
+    from etcdpilot.console.changing.backup_setup import set_up_backups
     from etcdpilot.workflows.timers.timer_changes import remove_timer
     from etcdpilot.workflows.upkeep.protection import ProtectionRequest
 
@@ -121,7 +121,7 @@ def install_all(
     force: bool,
 ) -> None:
     """Check the inputs, become root, set up the backups, and install the units."""
-    from etcdpilot.cli.upkeep.backups import preview_backups, set_up_backups_as_owner
+    from etcdpilot.console.changing.backup_setup import preview_backups, set_up_backups_as_owner
     from etcdpilot.workflows.timers.exporter_service import exporter_address
     from etcdpilot.workflows.timers.jobs import cron_text, upkeep_job
     from etcdpilot.workflows.timers.message_test import try_new_notify

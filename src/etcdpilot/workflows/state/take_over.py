@@ -9,7 +9,6 @@ from pathlib import Path
 
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.hosts.connection.sudo_password import needs_no_file
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.knowledge import Known
@@ -65,6 +64,8 @@ def require_local_files(
     wanted: ClusterSpec, url: str | None, key_file: str | None, *, reads_store: bool
 ) -> None:
     """Raise SpecError with all missing files, if the take-over itself needs one of them."""
+    from etcdpilot.hosts.connection.sudo_password import needs_no_file  # it loads asyncssh
+
     missing = missing_files(wanted)
     needs = {Need.LOGIN, Need.STATE}
     first = wanted.backup.store if wanted.backup else ""
