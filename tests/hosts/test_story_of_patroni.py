@@ -126,6 +126,6 @@ def hand_over(operator: Operator) -> None:
         f"mkdir {folder} && cd {FOLDER} && cp -p cluster.yaml s3.ini recovery.key {folder}"
     )
     operator.host.run(f"rm -r {FOLDER}")
-    operator.follow("etcdpilot state take-over", "--yes", folder)
+    operator.follow("etcdpilot state take-over", folder=folder)
     operator.follow("etcdpilot upkeep install", folder=folder)
     assert "Nothing to do" in operator.follow("etcdpilot apply", "--yes", folder)
