@@ -20,7 +20,7 @@ def add_etcd_option(parser: argparse.ArgumentParser) -> argparse.ArgumentParser:
 
 
 def etcd_words(etcd: str) -> tuple[str, ...]:
-    return ("--etcd", etcd) if etcd else ()
+    return ("--etcd-dir", etcd) if etcd else ()
 
 
 @contextmanager

@@ -85,7 +85,7 @@ def start_operator(clusters: list[Operated]) -> int:
     namespace.wait_until_ready(1, OPERATOR)
     for words in Path("/proc").glob("[0-9]*/cmdline"):
         with suppress(OSError):
-            if f"--watch={namespace.name}".encode() in words.read_bytes().split(b"\0"):
+            if f"--watch-namespace={namespace.name}".encode() in words.read_bytes().split(b"\0"):
                 return int(words.parent.name)
     raise ProcessLookupError("the operator does not run")
 

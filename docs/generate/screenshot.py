@@ -32,7 +32,7 @@ def main(picture: Path) -> None:
     cluster = Cluster.at(Path(tempfile.mkdtemp(prefix="screenshot-")))
     server = Server(cluster)
     try:
-        cluster.begin_with(5, "--etcd", str(all_versions()[-1].directory))
+        cluster.begin_with(5, "--etcd-dir", str(all_versions()[-1].directory))
         server.start()
         with cluster.under_load():
             time.sleep(BEFORE_SECONDS / 2)

@@ -6,8 +6,6 @@ VARIABLES = {
     "ETCDPILOT_STATE": "The state directory, as `--state DIR`. Without it: `.etcdpilot/NAME` beside the "
     "cluster file.",
     "ETCDPILOT_OUTPUT": "`human` or `json`, as `-o`.",
-    "ETCDPILOT_FORMER_NAMES": "With `1`, JSON output names steps and events as commit 804df4f did, such as "
-    "`MakeAuthorities` for `CreateAuthorities`, and `stale` for `planbecamestale`.",
     "ETCDPILOT_ETCD": "Path of the etcd binary for new clusters on this machine, like `etcdpilot up --etcd-dir`.",
     "ETCDPILOT_ARCHIVE": "Address or path of the archive from which etcdpilot gets etcd, instead of etcd's official "
     "one. `{version}` and `{arch}` are filled in. The archive's SHA-256 may follow as `#sha256=…`.",

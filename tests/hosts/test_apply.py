@@ -73,7 +73,7 @@ def test_a_user_with_sudo_on_another_port(site: Site) -> None:
     for host in site.lab.hosts:
         host.listen_ssh_on(2222)
     site.init(
-        *(f"{host.address}:2222" for host in site.lab.hosts), options=("--user", "admin")
+        *(f"{host.address}:2222" for host in site.lab.hosts), options=("--ssh-user", "admin")
     ).apply()
     assert site.healthy()
     assert site.has_nothing_to_do()

@@ -61,7 +61,9 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
     processes = [pid(host) for host in site.lab.hosts]
     assert (
         "start etcd-backup.timer on etcd-0, etcd-1 and etcd-2"
-        in site.run("backup", "schedule", "daily", "--keep", "2", "--on-members", "--yes").stdout
+        in site.run(
+            "backup", "schedule", "daily", "--keep-last", "2", "--on-members", "--yes"
+        ).stdout
     )
     assert "schedule: daily" in site.file.read_text()
     assert site.json_output("status")["backups"]["missing_schedules"] == []
@@ -145,7 +147,7 @@ def test_a_full_database_is_repaired_even_if_the_command_is_killed_at_every_step
     assert "NOSPACE" in site.run("status", code=1).stdout
     refused = site.run("restart", "--yes", code=3)
     assert "NOSPACE" in refused.stdout + refused.stderr
-    words = ("recover", "nospace", "--keep-revisions", "2", "--yes")
+    words = ("recover", "nospace", "--keep-history", "2", "--yes")
     moments = (
         ("before:1", "after:2", "before:3", "after:5+0.05", "before:7", "after:7")
         if LONG

@@ -60,7 +60,7 @@ def meeting(way: str, site: Site, version: str) -> Iterator[BootstrapCase]:
         case "own service, https":
             ways.make_keys(folder)
             ways.trust_ca_on_hosts(site, folder)
-            files = ("--cert", str(folder / "cert.pem"), "--key", str(folder / "key.pem"))
+            files = ("--tls-cert", str(folder / "cert.pem"), "--tls-key", str(folder / "key.pem"))
             with ways.our_service(site, *files, scheme="https") as url:
                 yield BootstrapCase(f"{{discovery: {{url: '{url}', cacert: {folder}/ca.pem}}}}")
         case "etcd with the v2 API":

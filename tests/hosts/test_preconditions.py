@@ -68,7 +68,7 @@ def test_a_closed_path_to_a_member_that_is_down_or_leaves_refuses_nothing(five_h
 
         close_with_nftables(old[2], DROP)
         old[2].run("systemctl stop etcd")
-        site.run("member", "replace", "etcd-2", "--host", fifth.address, "--yes")
+        site.run("member", "replace", "etcd-2", fifth.address, "--yes")
     assert site.healthy()
 
 

@@ -183,9 +183,9 @@ def test_a_cluster_is_restored_on_other_hosts_beside_the_one_it_was_taken_from(
     built(site, RUN[-1], site.lab.hosts[0].address)
     other = Site(site.lab, tmp_path / "other", "staging")
     other.init(*(host.address for host in site.lab.hosts[1:]), etcd=RUN[-1])
-    refused = site.run("restore", "s.db", "--to", str(other.file), *MEANT, code=3)
+    refused = site.run("restore", "s.db", "--into", str(other.file), *MEANT, code=3)
     assert "--yes-i-mean staging" in refused.stderr
-    site.run("restore", "s.db", "--to", str(other.file), "--yes-i-mean", "staging")
+    site.run("restore", "s.db", "--into", str(other.file), "--yes-i-mean", "staging")
     is_restored(other, 2)
     assert site.ctl("get", "kept", "--print-value-only") == "after the backup\n"
 

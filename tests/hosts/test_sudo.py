@@ -29,9 +29,9 @@ ls /etc/systemd/system
 LOCAL = """
 mkdir ~/local
 cd ~/local
-sudo "$1" up --etcd "$2" && exit 1
+sudo "$1" up --etcd-dir "$2" && exit 1
 set -e
-"$1" up --etcd "$2"
+"$1" up --etcd-dir "$2"
 sudo "$1" status
 "$1" destroy --yes-i-mean dev
 find ~ -user root

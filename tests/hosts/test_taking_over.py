@@ -25,7 +25,7 @@ def test_a_new_machine_renews_certificates_and_adds_a_member_and_the_old_one_is_
 
     new = Site(three_hosts, tmp_path / "new")
     shutil.copy(old.file, new.file)
-    new.run("state", "take-over", "--key", str(tmp_path / "key"))
+    new.run("state", "take-over", "--decrypt-with", str(tmp_path / "key"))
     new.run("pki", "renew", "--yes")
     new.run("member", "add", "etcd-9", second, "--yes")
     assert new.healthy() and len(new.json_output("status", "-o", "json")["members"]) == 2

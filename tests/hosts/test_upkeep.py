@@ -61,7 +61,7 @@ def test_a_systemd_timer_on_another_host_maintains_the_cluster(three_hosts: Lab)
 WITH_RECORDER = """
 set -e
 cd /srv
-"$1" up --members 1 --etcd "$2"
+"$1" up --members 1 --etcd-dir "$2"
 echo 'backup: {store: /srv/backups, stream: true}' >> .etcdpilot/dev/cluster.yaml
 "$1" upkeep install
 """

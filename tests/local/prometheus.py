@@ -106,7 +106,7 @@ def monitored(folder: Folder, *options: str, faster: int = 1) -> Iterator[Promet
     with ExitStack() as stack:
         exporter = [sys.executable, "-c", HURRIED_PROGRAM.format(faster=faster)]
         exporter += ["monitor", "export", "--listen", address, *options]
-        exporter += ["--every", str(max(1, 60 // faster))]
+        exporter += ["--interval", str(max(1, 60 // faster))]
         stack.enter_context(ended_after(exporter, folder, "export.log"))
         command = [
             str(PROGRAMS / "prometheus"),

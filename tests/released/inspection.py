@@ -171,11 +171,8 @@ def of_model(name):
 
 
 def names_in_json():
-    codec = of_model("codec")
-    former = getattr(codec, "FORMER_NAMES", {})
     for title, kinds in (("steps", of_model("steps").Step), ("events", of_model("events").Event)):
-        present = [each.__name__ for each in typing.get_args(kinds)]
-        yield title, present + [name for name, now in former.items() if now in present]
+        yield title, [each.__name__ for each in typing.get_args(kinds)]
 
 
 def keys_of_resources():

@@ -129,7 +129,7 @@ class Session:
         self.note_json("plan --out plan.json", code=0)
 
     def build(self) -> None:
-        self.note("json apply --events", self.run("apply plan.json --yes --events"))
+        self.note_json("apply plan.json --yes", code=0)
         for key, value in KEYS.items():
             self.run(f"kv put {key} {value}")
         self.run("backup save")

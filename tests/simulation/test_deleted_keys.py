@@ -31,7 +31,7 @@ def test_the_backup_outlasts_a_new_machine_and_an_undone_acceptance(begin):
     assert full in back_up(user)
 
     site.lose_local_state()
-    must(user, f"state take-over --key {site.home}/recovery.key")
+    must(user, f"state take-over --decrypt-with {site.home}/recovery.key")
     must(user, "backup prune --yes")
     assert full in back_up(user)
     must(user, "upkeep accept BAK-031")

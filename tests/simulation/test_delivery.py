@@ -160,7 +160,7 @@ def test_a_machine_that_takes_over_during_a_rotation_knows_the_renewed_clients(b
     must(user, "pki rotate-ca --until issued")
     user.site.lose_local_state()
     shutil.rmtree(folder)
-    must(user, f"state take-over --key {user.site.home}/recovery.key")
+    must(user, f"state take-over --decrypt-with {user.site.home}/recovery.key")
     must(user, "pki rotate-ca --yes")
 
 

@@ -140,11 +140,3 @@ def test_the_simulated_user_reads_the_documents_that_json_has(begin):
     assert [shown.problems[0] | shown.recipes[0], *shown.problems[1:]] == printed("doctor")[
         "findings"
     ]
-
-
-def test_the_former_option_for_events_prints_the_same(begin):
-    def events(*option):
-        printed = begin().site.run(["restart", "--member", "etcd-0", *option]).out
-        return [(each.get("event"), each.get("step")) for each in documents_in(printed)]
-
-    assert events("--events") == events("-o", "json")

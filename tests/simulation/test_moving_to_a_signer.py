@@ -77,5 +77,5 @@ def test_no_member_leaves_while_nothing_can_sign_for_its_successor(begin):
     user = begin(tls="signer")
     set_signer(user, user.site.new_signer("other"))
     (user.site.state / KEPT_FILE).unlink()  # which has the command of the applied signer
-    said = must(user, f"member replace etcd-1 --host {HOSTS[5]}", 2)
+    said = must(user, f"member replace etcd-1 {HOSTS[5]}", 2)
     assert "No signing key or command" in said and "✓ [" not in said

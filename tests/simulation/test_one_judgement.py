@@ -164,7 +164,7 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case, tmp_pa
     assert upkeep.code == 1
     problems = upkeep.text.rpartition(" you:\n")[2]
     assert advice.suggestions(problems, complete=is_repaired)[:1] == commands, problems
-    screen = user.type(f"doctor --details --report {tmp_path}/report.md").text
+    screen = user.type(f"doctor --details --out {tmp_path}/report.md").text
     report = (tmp_path / "report.md").read_text()
     assert words(remedy) in words(report) and "What to do:** Next step" not in report
     assert not SINGLE_REPAIR.search(" ".join((said, view, problems, screen, report)))

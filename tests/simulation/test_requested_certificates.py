@@ -103,6 +103,6 @@ def test_certificates_can_be_imported_while_others_have_expired(begin):
 @pytest.mark.parametrize("address", ["etcd-3", "=a", "../x=a", "etcd-3=a b", "operator=a"])
 def test_a_wrong_address_creates_no_request(begin, address):
     user = begin(tls="requested")
-    result = user.site.run(("pki", "request", "--address", address), 0, user.between_steps)
+    result = user.site.run(("pki", "request", "--new-address", address), 0, user.between_steps)
     assert result.code == 2, result.text
     assert not list(user.site.state.rglob("*.csr"))

@@ -217,7 +217,7 @@ def test_no_older_copy_shortens_the_list(begin, way):
     if way == "restore":
         must(user, "restore latest")
     elif way == "take-over":
-        must(user, f"state take-over --key {user.site.home}/recovery.key")
+        must(user, f"state take-over --decrypt-with {user.site.home}/recovery.key")
     else:
         must(user, f"state import {export}")
     if way == "import elsewhere":

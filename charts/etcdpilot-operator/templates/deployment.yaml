@@ -50,7 +50,7 @@ spec:
             - --metrics-address=$(POD_IP)
             - --metrics-port=8080
             {{- range include "operator.watched" . | splitList "," | compact }}
-            - {{ printf "--watch=%s" . | quote }}
+            - {{ printf "--watch-namespace=%s" . | quote }}
             {{- end }}
           env:
             - name: POD_IP

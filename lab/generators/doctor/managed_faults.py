@@ -29,7 +29,7 @@ class ManagedFault:
 def broken_cluster(fault: ManagedFault, etcd: Path, folder: Path) -> Iterator[Cluster]:
     cluster = Cluster.at(folder)
     try:
-        cluster.begin_with(3, "--etcd", str(etcd))
+        cluster.begin_with(3, "--etcd-dir", str(etcd))
         fault.cause(cluster)
         yield cluster
     finally:

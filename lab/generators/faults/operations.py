@@ -99,7 +99,7 @@ def to_version(version: str) -> Callable[[Site], Words]:
     return lambda site: ("upgrade", version, "--etcd-dir", str(etcd_folder() / version), "--yes")
 
 
-GONE = tuple(word for name in THREE for word in ("--remove", name))
+GONE = tuple(word for name in THREE for word in ("--allow-removal", name))
 
 OPERATIONS = (
     Operation(
@@ -120,7 +120,7 @@ OPERATIONS = (
         "member remove",
         saying("member", "remove", "etcd-1", "--yes"),
         names=("etcd-0", "etcd-2"),
-        again=(*APPLY, "--remove", "etcd-1"),
+        again=(*APPLY, "--allow-removal", "etcd-1"),
         hosts=3,
     ),
     Operation(
@@ -130,15 +130,15 @@ OPERATIONS = (
         hosts=3,
     ),
     Operation(
-        "member replace --host",
-        lambda site: ("member", "replace", "etcd-1", "--host", address(site, 3), "--yes"),
+        "member replace HOST",
+        lambda site: ("member", "replace", "etcd-1", address(site, 3), "--yes"),
         prepare=lose_the_machine,
         where={"etcd-1": 3},
         newcomer=3,
     ),
     Operation(
-        "member update --host",
-        lambda site: ("member", "update", "etcd-1", "--host", move_to(site), "--yes"),
+        "member update HOST",
+        lambda site: ("member", "update", "etcd-1", move_to(site), "--yes"),
         prepare=lambda site: site.lab.add_second_address(site.lab.all_hosts[1], move_to(site)),
         hosts=3,
     ),

@@ -345,6 +345,6 @@ def beside(scene: Scene, verdict: Verdict) -> Iterator[None]:
 def endpoints(scene: Scene) -> list[str]:
     hosts: Sequence[Host] = scene.site.lab.all_hosts[: scene.operation.hosts]
     addresses = [host.address for host in hosts]
-    if scene.operation.name == "member update --host":
+    if scene.operation.name == "member update HOST":
         addresses.append(move_to(scene.site))
     return [f"https://{address}:{port}" for address in addresses for port in scene.operation.ports]

@@ -287,7 +287,7 @@ class Runner:
             words = tuple(match[1].strip().rstrip(".").split())
             if any(word.isupper() for word in words) or "…" in words:
                 continue  # it contains a placeholder
-            removed = {word for option, word in pairwise(words) if option == "--remove"}
+            removed = {word for option, word in pairwise(words) if option == "--allow-removal"}
             if removed - self.removed or "--lost" in words:
                 continue
             if (
@@ -431,7 +431,9 @@ class Runner:
         minute."""
         folder = self.place.second_controller()
         self.place.time_passes()
-        confirmed = tuple(word for name in sorted(self.removed) for word in ("--remove", name))
+        confirmed = tuple(
+            word for name in sorted(self.removed) for word in ("--allow-removal", name)
+        )
         code, output = self.place.run(run_etcdpilot(*APPLY, *confirmed), PATIENCE, cwd=folder)
         self.note(APPLY, code, output)
         if folder != self.place.folder:  # otherwise the first one is outdated from now on

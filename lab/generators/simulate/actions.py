@@ -136,7 +136,7 @@ def arguments_of(user, command, pick):
         case "state take-over":
             if option:
                 user.type("backup save")
-            return lose_state(user) and f"--key {site.home}/recovery.key"
+            return lose_state(user) and f"--decrypt-with {site.home}/recovery.key"
     return ""
 
 

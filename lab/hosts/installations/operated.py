@@ -41,7 +41,7 @@ class Operated:
 
     def manifests(self) -> str:
         here, image = self.namespace.name, self.namespace.playground.image()
-        options = ("--image", image, "--namespace", here, "--watch", here)
+        options = ("--image", image, "--namespace", here, "--watch-namespace", here)
         return self.namespace.laptop.run("operator", "manifests", *options).stdout
 
     def define(self) -> None:

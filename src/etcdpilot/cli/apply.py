@@ -5,7 +5,6 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
-from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.selecting.endpoints import from_file
 from etcdpilot.console.selecting.invocation import (
     DIFF,
@@ -26,9 +25,8 @@ from etcdpilot.workflows.plan_files import applying_proposal, as_saved, read_pla
 @click.command()
 @click.argument("saved", required=False, metavar="[PLAN.JSON]")
 @shared(FILE, OUTPUT, YES)
-@renamed_option(
+@click.option(
     "--allow-removal",
-    "--remove",
     "remove",
     multiple=True,
     metavar="NAME",

@@ -12,7 +12,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import Terminal, cluster_and_place, confirm_name
 from etcdpilot.console.changing.way_back import way_back_document
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import (
     LOCAL_FOLDER,
     NoClusterFile,
@@ -37,17 +37,15 @@ if TYPE_CHECKING:
 @shared(FILE, OUTPUT, EVENTS, DIFF)
 @yes_i_mean("Confirm with the name of the cluster, or with the address of --only-host.")
 @flag("--yes", hidden=True)  # the answer names the option that it needs
-@renamed_option(
+@click.option(
     "--lost",
-    "--gone",
     "gone",
     multiple=True,
     metavar="MEMBER",
     help="A member whose machine is gone for good. Nothing is removed there. Can be repeated.",
 )
-@renamed_option(
+@click.option(
     "--only-host",
-    "--host",
     "host",
     metavar="HOST",
     help="Free only this host. Its member must have left the cluster.",

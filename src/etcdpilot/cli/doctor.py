@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_queries import find_diagnosis
 from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
@@ -28,9 +28,8 @@ from etcdpilot.model.errors import SpecError
     help="In an outage, also print the five questions, all findings and what was not checked. "
     "Add command lines and longer logs.",
 )
-@renamed_option(
+@click.option(
     "--out",
-    "--report",
     "report",
     metavar="FILE",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),

@@ -5,7 +5,6 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.selecting.options import SSH_LOGIN, etcd_image_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -22,9 +21,8 @@ from etcdpilot.model.units import plural
     help="Release of etcd.  [default: the one in --etcd-dir, or a recommended one]",
 )
 @click.option("--etcd-dir", default="", help="Directory that contains etcd, etcdctl and etcdutl.")
-@renamed_option(
+@click.option(
     "--ssh-user",
-    "--user",
     "user",
     default="",
     help="User for SSH. Must be root, or be allowed to use sudo.",

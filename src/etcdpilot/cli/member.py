@@ -14,7 +14,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
-from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.groups import Verbs
 from etcdpilot.console.results import external_members as texts
 from etcdpilot.console.selecting.cluster_queries import look_at_status
 from etcdpilot.console.selecting.completion import complete_members
@@ -37,7 +37,7 @@ from etcdpilot.console.selecting.invocation import (
 from etcdpilot.console.selecting.options import ALLOW_REDUCED_REDUNDANCY, TOOLS_IMAGE
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
@@ -85,9 +85,8 @@ def list_(call: Invocation) -> None:
     metavar="NAME",
     help="Another name or address for its certificates. Can be repeated.",
 )
-@renamed_option(
+@click.option(
     "--wait",
-    "--wait-for-dns",
     "wait_for_dns",
     default=0.0,
     metavar="SECONDS",
@@ -174,7 +173,6 @@ def remove(call: Invocation, name: str) -> None:
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("place", metavar="[HOST]", required=False)
-@click.option("--host", hidden=True)
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 @ALLOW_REDUCED_REDUNDANCY
 @TOOLS_IMAGE
@@ -182,7 +180,6 @@ def replace(
     call: Invocation,
     name: str,
     place: str | None,
-    host: str | None,
     reduced_redundancy: bool,
     tools_image: str,
 ) -> None:
@@ -195,23 +192,22 @@ def replace(
     from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
-    if isinstance(chosen, ExternalCluster) and chosen.manager.owns_members and not (host or place):
+    if isinstance(chosen, ExternalCluster) and chosen.manager.owns_members and not place:
         from etcdpilot.console.repair.pod_replacement import replace_in_pods
 
         if replace_in_pods(call, chosen, name, tools_image):
             return
     change = changes.member_replace(
-        if_managed(chosen), name, host or place, allow_reduced_redundancy=reduced_redundancy
+        if_managed(chosen), name, place, allow_reduced_redundancy=reduced_redundancy
     )
     change_members(call, chosen, change, partial(texts.replaced_text, name))
 
 
 @member.command()
 @click.argument("name", shell_complete=complete_members)
-@click.argument("address", metavar="HOST", required=False)
-@click.option("--host", hidden=True)
+@click.argument("place", metavar="HOST")
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
-def update(call: Invocation, name: str, address: str | None, host: str | None) -> None:
+def update(call: Invocation, name: str, place: str) -> None:
     """Give a running member another address. The member list is updated first, then the member is
     restarted with the new address.
 
@@ -220,12 +216,6 @@ def update(call: Invocation, name: str, address: str | None, host: str | None) -
     from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
-    place = host or address
-    if place is None:
-        raise SpecError(
-            "The new address is missing.",
-            remedy=Remedy("Add it:", Command("member update {} HOST", name)),
-        )
     change = changes.member_update(if_managed(chosen), name, place)
     change_members(call, chosen, change, partial(texts.moved_text, name))
 

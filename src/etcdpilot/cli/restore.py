@@ -5,8 +5,8 @@ from itertools import takewhile
 
 import click
 
-from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.recovery.backup_stores import store_option, with_keys
+from etcdpilot.console.groups import flag
+from etcdpilot.console.recovery.backup_stores import with_keys, with_store
 from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment, revision_option
 from etcdpilot.console.recovery.restores import (
     CONFIRMED,
@@ -64,14 +64,13 @@ def needs_cluster_file(hosts: Sequence[str]) -> SpecError:
 @at_option("Restore the cluster as it was at")
 @revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
-@renamed_option(
+@click.option(
     "--into",
-    "--to",
     "into",
     metavar="CLUSTER.YAML",
     help="File of the cluster to restore into.  [default: this cluster]",
 )
-@store_option()
+@with_store
 @with_keys
 @TRUST_STATE_COPY
 @flag("--without-state", help="If the state is lost, create new CAs.")

@@ -8,7 +8,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changing.dialog import confirm
-from etcdpilot.console.groups import Verbs, flag, renamed_option
+from etcdpilot.console.groups import Verbs, flag
 from etcdpilot.console.recovery.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY, believes, passphrase
 from etcdpilot.console.results import shared_state
@@ -171,7 +171,7 @@ def new_key(call: Invocation, target: str | None) -> None:
 @shared(FILE, OUTPUT, DRY_RUN)
 @with_lineage
 @with_store
-@renamed_option("--decrypt-with", "--key", "key", metavar="FILE", help="The private recovery key.")
+@click.option("--decrypt-with", "key", metavar="FILE", help="The private recovery key.")
 @flag(
     "--this-copy",
     help="Use the state that this machine has, although it is outdated, and not that of a backup.",

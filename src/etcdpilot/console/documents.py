@@ -4,7 +4,6 @@ are stable."""
 from __future__ import annotations
 
 import json
-import os
 from dataclasses import asdict, is_dataclass
 from datetime import datetime
 from enum import Enum
@@ -14,7 +13,7 @@ from etcdpilot.console.advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
-from etcdpilot.model.codec import FORMER_NAMES, encode
+from etcdpilot.model.codec import encode
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
 
@@ -172,15 +171,7 @@ def refusal_document(refusal: Refusal) -> dict[str, Any]:
 
 
 def step_document(step: Step) -> dict[str, Any]:
-    return {"step": name_of(step), "title": step.title, "says": str(step)}
-
-
-def name_of(value: Step | Event) -> str:
-    """Some had other names in the first release, which programs of that time may expect."""
-    name = type(value).__name__
-    if os.environ.get("ETCDPILOT_FORMER_NAMES") != "1":
-        return name
-    return next((former for former, now in FORMER_NAMES.items() if now == name), name)
+    return {"step": type(step).__name__, "title": step.title, "says": str(step)}
 
 
 def membership_document(membership: Membership) -> dict[str, Any]:
@@ -193,7 +184,7 @@ def membership_document(membership: Membership) -> dict[str, Any]:
 
 def event_line(event: Event) -> str:
     fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
-    found: dict[str, Any] = {"event": name_of(event).lower()}
+    found: dict[str, Any] = {"event": type(event).__name__.lower()}
     for name, value in fields.items():
         if name == "step":
             found.update(step_document(value))

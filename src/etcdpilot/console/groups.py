@@ -120,21 +120,6 @@ def spelling_of(parameter: click.Parameter) -> str:
     return next((each for each in parameter.opts if each.startswith("--")), parameter.opts[0])
 
 
-class RenamedOption(click.Option):
-    """An option with former names, written after the present one. They work, but are not shown."""
-
-    def get_error_hint(self, ctx: click.Context | None) -> str:
-        return f"'{spelling_of(self)}'"
-
-    def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
-        record = super().get_help_record(ctx)
-        if record is None:
-            return None
-        value = record[0].split(", ")[-1].partition(" ")[2]
-        return f"{spelling_of(self)} {value}".strip(), record[1]
-
-
-renamed_option = partial(click.option, cls=RenamedOption)
 flag = partial(click.option, is_flag=True)
 
 

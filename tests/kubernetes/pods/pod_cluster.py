@@ -32,7 +32,7 @@ class PodCluster:
     def describe(self, minor: str = "3.6", *, one_per_node: bool = False) -> Self:
         """Write the file that `init` prints, with requests and timers for a small machine."""
         release = self.namespace.playground.release(minor)
-        options = ("--etcd-version", release, "--image", "lab.invalid/etcd")
+        options = ("--etcd-version", release, "--etcd-image", "lab.invalid/etcd")
         self.laptop.write(self.run("init", "--namespace", self.namespace.name, *options))
         self.laptop.edit(("cpu: 100m, memory: 256Mi", "cpu: 10m, memory: 32Mi"))
         self.laptop.edit(("  options:\n", "  options:\n    election-timeout: 2500\n"))

@@ -49,7 +49,7 @@ def test_the_number_of_members_scales_up_and_down_and_no_volume_is_used_again(
         assert budget(cluster) == 3
         old = cluster.claim_of("etcd-3")
         cluster.laptop.edit(("members: 5", "members: 3"))
-        shrink = ("apply", "--yes", "--remove", "etcd-3", "--remove", "etcd-4")
+        shrink = ("apply", "--yes", "--allow-removal", "etcd-3", "--allow-removal", "etcd-4")
         cluster.kill_at("before:4", *shrink)
         cluster.run(*shrink)
         assert (cluster.ids(), budget(cluster)) == (ids, 2)

@@ -27,7 +27,7 @@ def install(namespace: Namespace, replicas: int, chart: str = "10.7.3") -> tuple
     namespace.wait_until_ready(replicas)
     charts.enable_auth(namespace, "etcd-0")
     image = namespace.playground.etcd_image("3.5").rpartition(":")[0]
-    return ("migrate", "--pods", f"{namespace.name}/etcd", "--image", image, "--yes")
+    return ("migrate", "--pods", f"{namespace.name}/etcd", "--etcd-image", image, "--yes")
 
 
 def kubeconfig_of_editor(namespace: Namespace) -> str:
@@ -161,7 +161,7 @@ def test_a_chart_with_tls_moves_in_with_the_certificates_that_the_refusal_asks_f
     flags = (f"--cacert={folder}/ca.crt", f"--cert={folder}/cert.pem", f"--key={folder}/key.pem")
     charts.enable_auth(namespace, "etcd-0", f"--endpoints=https://etcd.{domain}:2379", *flags)
     image, laptop = namespace.playground.etcd_image("3.5").rpartition(":")[0], namespace.laptop
-    command = ("migrate", "--pods", f"{namespace.name}/etcd", "--image", image, "--yes")
+    command = ("migrate", "--pods", f"{namespace.name}/etcd", "--etcd-image", image, "--yes")
 
     said = " ".join(laptop.run(*command, code=3).stderr.split())
     server, peer = (x.split(", ") for x in re.findall(r"SANs (.*?) prod-(?:peer|root):", said))

@@ -25,7 +25,7 @@ def demo(kubernetes, tmp_path_factory) -> Iterator[Operated]:
     ):
         manifests = f"etcdpilot operator manifests --image {kubernetes.image()}"
         if Playground.kept():  # it must not take the clusters of other users
-            manifests += f" --watch {namespace.name}"
+            manifests += f" --watch-namespace {namespace.name}"
         cluster = Operated(namespace)
         cluster.define()
         namespace.shell(f"{manifests} | kubectl apply -f -")
@@ -69,7 +69,7 @@ def test_the_recording_has_no_gap_after_an_upgrade_and_a_new_operator(demo: Oper
     last = periods(demo)[-1]["last"]
     demo.wait(
         "the copy",
-        lambda: any(each["last"] >= last for each in periods(demo, "--from", "s3://backups/copy")),
+        lambda: any(each["last"] >= last for each in periods(demo, "--store", "s3://backups/copy")),
     )
 
 

@@ -36,7 +36,15 @@ def demo(kubernetes, tmp_path_factory) -> Iterator[Operated]:
 def operate_until(demo: Operated, is_done: Callable[[], bool], moments: Path | None = None) -> None:
     """With `moments`, it is killed at each one that the file does not have yet."""
     namespace, folder = demo.namespace, demo.namespace.laptop.folder / "operator"
-    argv = [sys.executable, "-m", "etcdpilot", "operator", "run", "--watch", namespace.name]
+    argv = [
+        sys.executable,
+        "-m",
+        "etcdpilot",
+        "operator",
+        "run",
+        "--watch-namespace",
+        namespace.name,
+    ]
     argv += ["--folder", str(folder), "--image", namespace.playground.image()]
     paths = (Path(__file__).with_name("dying"), ROOT / "src")
     dying = {"PYTHONPATH": ":".join(map(str, paths)), "MOMENTS": str(moments)}

@@ -105,7 +105,7 @@ class TestOneCluster:
         before, fresh = cluster.uids(), cluster.fresh_laptop()
         cluster.namespace.kubectl("delete", "secret", "prod-state")
         assert "state take-over" in fresh.run("apply", "--yes", code=3)
-        fresh.run("state", "take-over", "--key", str(cluster.laptop.folder / "key"))
+        fresh.run("state", "take-over", "--decrypt-with", str(cluster.laptop.folder / "key"))
         fresh.run("pki", "renew", "--yes")
         cluster.require_nothing_to_do()
         assert cluster.uids() == before

@@ -77,5 +77,5 @@ def test_a_full_database_takes_writes_again(cluster: ClusterWithData) -> None:
     with cluster.client():
         until(is_full, 300)
         assert "etcdpilot recover nospace" in cluster.run("status", "-o", "json", code=1)
-        cluster.run("recover", "nospace", "--keep-revisions", "0", "--yes")
+        cluster.run("recover", "nospace", "--keep-history", "0", "--yes")
         cluster.run("kv", "put", "after", "all")

@@ -25,7 +25,7 @@ else:
 
 
 def up(cluster: Restoring, etcd: Etcd, members: int = 3, *more: str) -> Restoring:
-    return cluster.begin_with(members, "--etcd", str(etcd.directory / "etcd"), *more)
+    return cluster.begin_with(members, "--etcd-dir", str(etcd.directory / "etcd"), *more)
 
 
 def saved(cluster: Restoring, name: str = "s.db") -> Path:

@@ -34,7 +34,7 @@ def cluster(folder: Folder) -> Folder:
 
 
 def up(folder: Folder, etcd: Etcd) -> None:
-    folder.run("up", "--etcd", str(etcd.directory / "etcd"))
+    folder.run("up", "--etcd-dir", str(etcd.directory / "etcd"))
     for number in range(5):
         folder.run("ctl", "--", "put", f"/app/{number}", "value" * number)
 
@@ -98,7 +98,7 @@ def test_backup_files_are_verified_and_compared_without_a_cluster(cluster: Folde
     cluster.run("down")
     shutil.rmtree(cluster.path / ".etcdpilot")
     assert "intact" in cluster.run("backup", "verify", "./first.db", "./second.db").out
-    shown = cluster.run("backup", "show", "second.db", "--prefix", "/app/", "--values").out
+    shown = cluster.run("backup", "show", "second.db", "--key-prefix", "/app/", "--values").out
     assert "/app/1" in shown and "changed" in shown and "/other" not in shown
     assert "\x1b" not in cluster.run("backup", "show", "second.db", "--keys").out
     old = [
@@ -306,7 +306,7 @@ def test_plan_and_status_report_a_schedule_that_is_not_installed(cluster: Folder
     save(cluster)
     file = cluster.path / ".etcdpilot" / "dev" / "cluster.yaml"
     before = file.read_text()
-    cluster.run("backup", "schedule", "daily", "--keep", "14d", "--cron")
+    cluster.run("backup", "schedule", "daily", "--keep-daily", "14", "--cron")
     assert file.read_text().endswith("backup: {schedule: daily, keep: {daily: 14}}\n")
     (file.parent / "schedules.json").unlink()
     for command in ("plan", "status"):
@@ -335,6 +335,6 @@ def test_a_restore_works_in_an_activated_virtual_environment(folder: Folder) -> 
     }.items():
         (scripts / name).write_text(f"#!/bin/sh\n{text}\n")
         (scripts / name).chmod(0o755)
-    folder.run("up", "--members", "1", "--etcd", str(scripts / "etcd"))
+    folder.run("up", "--members", "1", "--etcd-dir", str(scripts / "etcd"))
     save(folder)
     folder.run("restore", "latest", "--yes")

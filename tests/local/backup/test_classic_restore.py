@@ -94,7 +94,7 @@ def test_the_classic_tutorials_backup_is_restored_on_every_node_by_hand(
     cluster: Restoring, etcd: Etcd
 ) -> None:
     """The restored file is the one that `backup save` wrote."""
-    cluster.begin_with(3, "--etcd", str(etcd.directory / "etcd"), "--no-tls")
+    cluster.begin_with(3, "--etcd-dir", str(etcd.directory / "etcd"), "--no-tls")
     hand = ByHand(cluster, etcd)
     endpoints = [f"http://127.0.0.1:{client}" for client, _ in cluster.ports[:3]]
 
@@ -237,16 +237,16 @@ def until_it_reads(hand: ByHand, urls: list[str]) -> int:
 def test_a_snapshot_of_an_http_cluster_is_restored_into_an_https_cluster(
     cluster: Restoring, etcd: Etcd, tmp_path: Path
 ) -> None:
-    """The tutorial's example is unencrypted, but it recommends https for production. `restore --to`
-    moves the data to such a cluster in one command."""
-    cluster.begin_with(3, "--etcd", str(etcd.directory / "etcd"), "--no-tls")
+    """The tutorial's example is unencrypted, but it recommends https for production.
+    `restore --into` moves the data to such a cluster in one command."""
+    cluster.begin_with(3, "--etcd-dir", str(etcd.directory / "etcd"), "--no-tls")
     cluster.run_slow_command("backup", "save", "s.db")
     other = Restoring.at(tmp_path / "other")
     other.path.mkdir()
     try:
-        other.begin_with(3, "--etcd", str(etcd.directory / "etcd"))
+        other.begin_with(3, "--etcd-dir", str(etcd.directory / "etcd"))
         other.run("ctl", "--", "put", "kept", "what is replaced")
-        cluster.run("restore", "s.db", "--to", str(other.file), "--yes")
+        cluster.run("restore", "s.db", "--into", str(other.file), "--yes")
         assert (
             other.run("ctl", "--", "get", "kept", "--print-value-only").out
             == "from the beginning\n"

@@ -77,7 +77,7 @@ def test_a_drill_without_a_cluster_file_uses_no_directory_that_somebody_else_has
     prepared.mkdir(parents=True)
     before = prepared.stat()
     drill = Restoring(elsewhere, cluster.environment)
-    drill.run("backup", "drill", "../s.db", "--etcd", str(NEWEST.directory / "etcd"))
+    drill.run("backup", "drill", "../s.db", "--etcd-dir", str(NEWEST.directory / "etcd"))
     assert prepared.exists() and prepared.stat() == before and not list(prepared.iterdir())
     shutil.rmtree(prepared.parent.parent)
 

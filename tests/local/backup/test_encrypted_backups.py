@@ -88,7 +88,7 @@ class Site:
 def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = Folder.at(tmp_path_factory.mktemp("encrypted"))
     try:
-        folder.run("up", "--members", "1", "--etcd", str(every_line()[-1].directory / "etcd"))
+        folder.run("up", "--members", "1", "--etcd-dir", str(every_line()[-1].directory / "etcd"))
         folder.run("kv", "put", "/app/secret", SECRET)
         yield Site(folder, (folder.path / ".etcdpilot/dev/cluster.yaml").read_text(), Path())
     finally:

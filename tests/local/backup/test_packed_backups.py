@@ -239,7 +239,7 @@ def test_every_command_reads_an_archive_and_a_copied_database(
     for command in (("backup", "show", "--values"), ("kv", "export", "/a/", "--backup")):
         assert cluster.run(*command, "packed").out == cluster.run(*command, "plain").out
     etcd = str(found_binaries()[-1].etcd)
-    assert "each equals" in cluster.run("backup", "drill", "packed", "--etcd", etcd).out
+    assert "each equals" in cluster.run("backup", "drill", "packed", "--etcd-dir", etcd).out
 
 
 def test_an_interrupted_restore_recognises_its_archive_and_does_not_need_it(

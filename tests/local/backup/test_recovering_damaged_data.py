@@ -392,7 +392,9 @@ def test_a_copied_data_directory_is_restored_with_the_writes_in_its_wal(cluster:
         "backup", "verify", "old", "old/member", "old.tgz", "-o", "json"
     ).document
     assert len({each["sha256"] for each in verdicts}) == 1, "a restore recognises it by that"
-    assert cluster.run("backup", "show", "old.tgz", "--prefix", "/app/").out.count("/app/") == KEYS
+    assert (
+        cluster.run("backup", "show", "old.tgz", "--key-prefix", "/app/").out.count("/app/") == KEYS
+    )
     cluster.run("recover", "data", "old.tgz", "--out", "plain.db")
     cluster.run("backup", "diff", "old", "plain.db", "--exit-code")
 

@@ -237,7 +237,7 @@ def test_a_cluster_comes_back_in_another_size_and_into_another_cluster(
     try:
         up(other, NEWEST, 1)
         other.run("down")
-        cluster.run("restore", "s.db", "--to", str(other.file), "--yes")
+        cluster.run("restore", "s.db", "--into", str(other.file), "--yes")
         require_healthy(other, 1)
         assert other.compared_with(snapshot).differences == ()
         require_healthy(cluster, 5)

@@ -35,7 +35,7 @@ def cluster(tmp_path: Path):
     """One member with v2 keys. Some are in a raft snapshot, the others only in the WAL."""
     here = Cluster.at(tmp_path)
     try:
-        here.begin_with(1, "--etcd", str(THERE["3.5.35"] / "etcd"), "--no-tls")
+        here.begin_with(1, "--etcd-dir", str(THERE["3.5.35"] / "etcd"), "--no-tls")
         text = set_option(here.file.read_text(), "enable-v2", "true")
         here.file.write_text(set_option(text, "snapshot-count", "5"))
         here.run("apply", "--yes")

@@ -39,7 +39,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if OLDER is None or NEWER is None:
         pytest.skip("etcd 3.5.35 and 3.6.16 are not on this machine; lab/bin/binaries brings them")
     here = Cluster.at(tmp_path_factory.mktemp("declining"))
-    here.begin_with(3, "--etcd", str(OLDER.directory / "etcd"))
+    here.begin_with(3, "--etcd-dir", str(OLDER.directory / "etcd"))
     here.run("backup", "save", "kept.db")
     yield here
     here.destroy()

@@ -201,7 +201,7 @@ def open_path():
 def test_an_unprivileged_user_builds_and_uses_a_cluster(open_path: Path):
     here = as_nobody(open_path)
     try:
-        here.run("up", "--etcd", etcd_of_wheel())
+        here.run("up", "--etcd-dir", etcd_of_wheel())
         here.run("health")
         assert here.run("ctl", "--", "put", "a", "b").out == "OK\n"
         here.run("down")
@@ -214,9 +214,9 @@ def test_a_folder_that_may_not_be_written_is_named_to_an_unprivileged_user(open_
     here = as_nobody(open_path)
     open_path.chmod(0o555)
     try:
-        refused = here.run("up", "--etcd", etcd_of_wheel(), code=2)
+        refused = here.run("up", "--etcd-dir", etcd_of_wheel(), code=2)
         assert "Permission denied" in refused.err and "--dir" in refused.err
-        closed = here.run("up", "--etcd", etcd_of_wheel(), "--dir", "/root/x", code=2)
+        closed = here.run("up", "--etcd-dir", etcd_of_wheel(), "--dir", "/root/x", code=2)
         assert "Permission denied" in closed.err
     finally:
         open_path.chmod(0o755)

@@ -33,7 +33,7 @@ def etcd(request: pytest.FixtureRequest) -> Etcd:
 def folder(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Folder]:
     """One cluster for each line of releases, shared by all tests that leave it unchanged."""
     here = Folder.at(tmp_path_factory.mktemp("ctl"))
-    here.run("up", "--etcd", str(etcd.directory))
+    here.run("up", "--etcd-dir", str(etcd.directory))
     yield here
     here.close()
 

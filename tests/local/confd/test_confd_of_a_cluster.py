@@ -24,7 +24,7 @@ def folder(tmp_path: Path) -> Iterator[Folder]:
 @pytest.mark.parametrize("etcd", every_line()[-1:], ids=str)
 def test_nodes_and_certificates_come_from_the_cluster_file(folder: Folder, etcd: Etcd) -> None:
     dest = folders.Folder(folder.path).resource("x", '{{getv "/a"}}')
-    folder.run("up", "--etcd", str(etcd.directory / "etcd"))
+    folder.run("up", "--etcd-dir", str(etcd.directory / "etcd"))
     folder.run("ctl", "--", "put", "/a", "secret")
     ended = folder.run("confd", "-onetime", "-confdir", ".")
     assert dest.read_text() == "secret"

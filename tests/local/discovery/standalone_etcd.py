@@ -57,7 +57,7 @@ class StandaloneEtcd:
 def new(service: Service, size: int) -> str:
     return (
         Folder.at(service.folder)
-        .run("discovery", "new", "--url", service.url, "--size", str(size))
+        .run("discovery", "new", "--url", service.url, "--members", str(size))
         .out.strip()
     )
 

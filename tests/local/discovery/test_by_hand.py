@@ -91,7 +91,7 @@ def test_a_private_token_is_a_size_put_into_an_etcd_with_the_v2_api(folder: Fold
             f"/discovery/{token}/_config/size",
             "3",
         )
-        made = folder.run("discovery", "new", "--v2", keeper.url, "--size", "3").out.strip()
+        made = folder.run("discovery", "new", "--v2", keeper.url, "--members", "3").out.strip()
         assert json.loads(send(f"{made}/_config/size")[1])["node"]["value"] == "3"
     finally:
         keeper.end()

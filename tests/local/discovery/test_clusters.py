@@ -72,7 +72,7 @@ def test_a_discovery_service_that_is_killed_does_not_block_the_bootstrap(
 def test_a_cluster_forms_through_an_etcd_with_the_v2_api(folder: Folder, etcd: Etcd):
     keeper = DiscoveryEtcd(etcd, folder.path, "--enable-v2")
     try:
-        token = folder.run("discovery", "new", "--v2", keeper.url, "--size", "3").out.strip()
+        token = folder.run("discovery", "new", "--v2", keeper.url, "--members", "3").out.strip()
         assert token.startswith(f"{keeper.url}/v2/keys/discovery/")
         write_cluster(folder, etcd, f"{{discovery: {{url: '{token}'}}}}")
         apply(folder)
@@ -164,7 +164,7 @@ def test_over_https_the_certificates_for_the_v3_protocol_stay_on_this_machine(
         require_formed(folder)
         token = identity(folder)["token"]
         require_predicted_ids(folder, token)
-        words = (*(word for name, file in files for word in (f"--{name}", file)), "--size", "5")
+        words = (*(word for name, file in files for word in (f"--{name}", file)), "--members", "5")
         made = folder.run("discovery", "new", "--endpoints", keeper.url, *words).out.split()[0]
         key = f"/_etcd/registry/{made.removeprefix('--discovery-token=')}/_config/size"
         assert keeper.ctl("get", key, "--print-value-only").stdout.strip() == "5"
@@ -187,7 +187,7 @@ def test_a_ready_token_of_the_v3_protocol_is_used_and_one_of_another_size_refuse
     try:
         tokens = []
         for size in ("5", "3"):
-            said = folder.run("discovery", "new", "--endpoints", keeper.url, "--size", size).out
+            said = folder.run("discovery", "new", "--endpoints", keeper.url, "--members", size).out
             tokens.append(said.split()[0].removeprefix("--discovery-token="))
         ways = [
             f"{{discovery: {{endpoints: ['{keeper.url}'], token: '{token}'}}}}"
@@ -218,7 +218,7 @@ def test_a_ready_token_of_the_v3_protocol_is_used_and_one_of_another_size_refuse
 def test_more_members_than_the_discovery_token_allows_are_refused(
     folder: Folder, service: Service, size: int, members: int, words: str
 ):
-    token = folder.run("discovery", "new", "--url", service.url, "--size", str(size)).out.strip()
+    token = folder.run("discovery", "new", "--url", service.url, "--members", str(size)).out.strip()
     write_cluster(folder, V2[0], f"{{discovery: {{url: {token}}}}}", members=members)
     said = apply(folder, code=3).err
     assert words in said and not folder.members()
@@ -229,7 +229,7 @@ def test_more_members_than_the_discovery_token_allows_are_refused(
 def test_a_token_that_another_cluster_used_is_refused(
     folder: Folder, service: Service, tmp_path: Path
 ):
-    token = folder.run("discovery", "new", "--url", service.url, "--size", "3").out.strip()
+    token = folder.run("discovery", "new", "--url", service.url, "--members", "3").out.strip()
     write_cluster(folder, V2[0], f"{{discovery: {{url: {token}}}}}")
     apply(folder)
     (tmp_path / "other").mkdir()
@@ -245,7 +245,7 @@ def test_a_surplus_member_is_configured_to_exit_instead_of_becoming_a_proxy(
 ):
     """Another member may take the last place after etcdpilot has checked the token. Without
     `--discovery-fallback=exit`, etcd 3.4 and 3.5 would then run as a proxy."""
-    token = folder.run("discovery", "new", "--url", service.url, "--size", "1").out.strip()
+    token = folder.run("discovery", "new", "--url", service.url, "--members", "1").out.strip()
     write_cluster(folder, OLD[0], f"{{discovery: {{url: {token}}}}}", members=1)
     apply(folder)
     [pid] = folder.members().values()

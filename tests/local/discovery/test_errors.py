@@ -167,7 +167,7 @@ def test_a_service_whose_authority_the_system_does_not_know(tmp_path: Path, etcd
     leaf = trustme.CA().issue_cert("127.0.0.1")
     leaf.private_key_pem.write_to_path(str(tmp_path / "key.pem"))
     leaf.cert_chain_pems[0].write_to_path(str(tmp_path / "cert.pem"))
-    files = ("--cert", str(tmp_path / "cert.pem"), "--key", str(tmp_path / "key.pem"))
+    files = ("--tls-cert", str(tmp_path / "cert.pem"), "--tls-key", str(tmp_path / "key.pem"))
     service = Service(tmp_path, free_ports(1)[0], *files, scheme="https").start()
     lone = StandaloneEtcd(etcd, tmp_path, "a", f"{service.url}/{'0' * 32}", "--logger=zap")
     try:

@@ -222,7 +222,7 @@ async def test_the_same_happens_with_tls(tmp_path: Path):
     leaf = authority.issue_cert("127.0.0.1")
     leaf.private_key_pem.write_to_path(str(tmp_path / "key.pem"))
     (tmp_path / "cert.pem").write_bytes(b"".join(pem.bytes() for pem in leaf.cert_chain_pems))
-    files = ("--cert", str(tmp_path / "cert.pem"), "--key", str(tmp_path / "key.pem"))
+    files = ("--tls-cert", str(tmp_path / "cert.pem"), "--tls-key", str(tmp_path / "key.pem"))
     service = Service(tmp_path, free_ports(1)[0], *files, scheme="https").start()
     try:
         trusting = ssl.create_default_context(cadata=authority.cert_pem.bytes().decode())
@@ -242,9 +242,10 @@ def test_the_discovery_service_says_which_setting_is_wrong(tmp_path: Path):
     port = str(free_ports(1)[0])
     serve = ("discovery", "serve", "--listen", f"127.0.0.1:{port}")
     assert (
-        "cannot be used" in folder.run(*serve, "--cert", "bad.pem", "--key", "bad.pem", code=2).err
+        "cannot be used"
+        in folder.run(*serve, "--tls-cert", "bad.pem", "--tls-key", "bad.pem", code=2).err
     )
-    assert "must be used together" in folder.run(*serve, "--cert", "bad.pem", code=2).err
+    assert "must be used together" in folder.run(*serve, "--tls-cert", "bad.pem", code=2).err
     assert "cannot be stored" in folder.run(*serve, "--data", "text.db", code=2).err
     assert "--public" in folder.run("discovery", "serve", "--listen", f"0.0.0.0:{port}", code=2).err
     assert (
@@ -275,7 +276,7 @@ def test_the_file_of_tokens_is_its_owners_alone(service: Service):
 
 
 def test_a_token_made_by_the_verb_is_the_services(service: Service):
-    made = Folder.at(service.folder).run("discovery", "new", "--url", service.url, "--size", "5")
+    made = Folder.at(service.folder).run("discovery", "new", "--url", service.url, "--members", "5")
     said = asyncio.run(
         ask(service.port, "GET", made.out.strip().removeprefix(service.url) + "/_config/size")
     )

@@ -284,7 +284,7 @@ async def test_an_advertised_host_that_the_certificate_lacks_is_named_once(tmp_p
 def test_with_a_cluster_file_apply_corrects_the_peer_url_and_the_gateway(tmp_path):
     cluster = Cluster.at(tmp_path)
     try:
-        cluster.begin_with(1, "--etcd", str(release().etcd), "--no-tls")
+        cluster.begin_with(1, "--etcd-dir", str(release().etcd), "--no-tls")
         cluster.file.write_text(
             set_option(cluster.file.read_text(), "enable-grpc-gateway", "false")
         )

@@ -90,7 +90,7 @@ def test_with_a_cluster_file_the_first_command_repairs_the_cluster(
 def test_a_change_in_progress_is_not_reported_as_interrupted(tmp_path: Path) -> None:
     cluster = Cluster.at(tmp_path)
     try:
-        cluster.begin_with(1, "--etcd", str(usual_binaries()[-1].etcd))
+        cluster.begin_with(1, "--etcd-dir", str(usual_binaries()[-1].etcd))
         other_option(cluster)
         state, now = StateFolder(cluster.state), datetime.now(UTC)
         Journal(writing(state), "run", "me").write("started", "Restart etcd-0", now)
@@ -115,7 +115,7 @@ async def test_the_command_works_with_endpoints_alone(folder: Folder, tmp_path: 
             await settled(client)
         cluster.members["c"].kill()
         report = folder.path / "report.html"
-        asked = ("doctor", "--endpoints", cluster.endpoints[0], "--report", str(report))
+        asked = ("doctor", "--endpoints", cluster.endpoints[0], "--out", str(report))
         ended = folder.run(*asked, "-o", "json", code=1)
         first = json.loads(ended.out)["findings"][0]
         assert (first["rule"], first["severity"], first["where"]) == ("CLU-004", "critical", "c")

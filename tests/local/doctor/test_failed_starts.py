@@ -228,7 +228,7 @@ def test_with_a_cluster_file_the_remedy_brings_back_every_key(
     """All members are stopped, and all but the first of several are damaged."""
     cluster = changing.Cluster.at(tmp_path)
     try:
-        cluster.begin_with(count, "--no-tls", "--etcd", str(release((3, 5)).etcd))
+        cluster.begin_with(count, "--no-tls", "--etcd-dir", str(release((3, 5)).etcd))
         cluster.edit("etcd:\n", "etcd:\n  options: {snapshot-count: 100}\n")
         cluster.run("apply", "--yes")
         keys = [f"/app/{number}" for number in range(KEYS)]

@@ -71,7 +71,7 @@ class OneResource:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory) -> Iterator[Restoring]:
     here = Restoring.at(tmp_path_factory.mktemp("approval"))
-    here.begin_with(1, "--etcd", str(every_line()[-1].directory / "etcd"))
+    here.begin_with(1, "--etcd-dir", str(every_line()[-1].directory / "etcd"))
     yield here
     here.destroy()
 

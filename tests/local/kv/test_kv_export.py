@@ -97,7 +97,7 @@ def test_deleted_keys_are_restored_from_a_backup_without_changing_others(
     delete_all_keys(etcd_cluster)
     for key, value in (("/e/b", "1"), ("/e/a", "2"), ("/other", "old")):
         kv(etcd_cluster, "put", key, value)
-    run(etcd_cluster, "backup", "save", "--to", str(tmp_path))
+    run(etcd_cluster, "backup", "save", "--store", str(tmp_path))
     kv(etcd_cluster, "put", "/other", "new")
     revision = call_with_client(
         etcd_cluster, lambda client: client.kv.delete("/e/", prefix=True)

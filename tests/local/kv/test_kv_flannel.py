@@ -22,7 +22,7 @@ WITH_V2 = [each for each in all_versions() if each.line == (3, 5)][-1:]
 def test_the_file_stands_in_etcd_as_it_is(etcd_cluster: LocalCluster, tmp_path: Path) -> None:
     file = tmp_path / "flanneld.json"
     file.write_bytes(NETWORK)
-    kv(etcd_cluster, "flannel", str(file), "--prefix", "/k8s/network")
+    kv(etcd_cluster, "flannel", str(file), "--etcd-prefix", "/k8s/network")
     assert kv(etcd_cluster, "get", "/k8s/network/config", "--raw") == NETWORK
     assert ctl(etcd_cluster, "get", "/k8s/network/config", "--print-value-only") == NETWORK + b"\n"
 
@@ -34,7 +34,7 @@ def test_an_impossible_network_never_reaches_etcd(
     file.write_text('{"Network": "10.0.0.0/30"}')
     assert (
         b"too small"
-        in run(etcd_cluster, "kv", "flannel", str(file), "--prefix", "/none", code=2).stderr
+        in run(etcd_cluster, "kv", "flannel", str(file), "--etcd-prefix", "/none", code=2).stderr
     )
     assert kv(etcd_cluster, "get", "--prefix", "/none") == b""
 
@@ -49,9 +49,9 @@ def test_the_settings_of_flannel_are_also_written_through_the_v2_api(
     file = tmp_path / "flanneld.json"
     file.write_bytes(NETWORK)
     assert (
-        json.loads(kv(cluster, "flannel", str(file), "--prefix", "/k8s/network", "-o", "json"))[
-            "v2"
-        ]
+        json.loads(
+            kv(cluster, "flannel", str(file), "--etcd-prefix", "/k8s/network", "-o", "json")
+        )["v2"]
         is True
     )
     assert kv(cluster, "get", "/k8s/network/config", "--raw") == NETWORK

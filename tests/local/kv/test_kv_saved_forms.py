@@ -31,7 +31,12 @@ def test_exports_networks_and_templates_are_read_like_clean_ones(form, etcd_clus
     assert b"2 keys written" in kv(etcd_cluster, "import", "-", stdin=joined)
     kv(etcd_cluster, "diff", "/two", saved("keys.jsonl", EXPORT), "--exit-code")
 
-    kv(etcd_cluster, "flannel", saved("net.json", '{"Network": "10.1.0.0/16"}\n'), "--prefix=/n")
+    kv(
+        etcd_cluster,
+        "flannel",
+        saved("net.json", '{"Network": "10.1.0.0/16"}\n'),
+        "--etcd-prefix=/n",
+    )
     assert b'"{\\"Network' in kv(etcd_cluster, "export", "/n")
 
     saved("templates/a.tmpl", 'name={{getv "/one/a"}}')

@@ -156,7 +156,7 @@ def test_a_wal_elsewhere_is_applied_and_one_of_another_cluster_is_refused(
     ("words", "code", "reason"),
     [
         ("input --out mine", 3, "exists already"),
-        ("input --out new.db --keys mine", 3, "exists already"),
+        ("input --out new.db --key-list mine", 3, "exists already"),
         ("input --out input/member/new.db", 3, "never changes its input"),
         ("input --out nowhere/new.db", 2, "no directory"),
         ("input --out new.db --base mine", 3, "mine cannot be read"),

@@ -36,7 +36,7 @@ def cluster(tmp_path: Path):
 
 
 def plain(cluster: Cluster, etcd: Etcd) -> Cluster:
-    return cluster.begin_with(3, "--no-tls", "--etcd", str(etcd.directory / "etcd"))
+    return cluster.begin_with(3, "--no-tls", "--etcd-dir", str(etcd.directory / "etcd"))
 
 
 def both_urls(cluster: Cluster) -> list[str]:

@@ -28,7 +28,7 @@ ID = r"[0-9a-f]{8,16}"
 def cluster(request: pytest.FixtureRequest, tmp_path: Path):
     etcd: Etcd = request.param
     here = Cluster.at(tmp_path)
-    here.begin_with(3, "--etcd", str(etcd.directory / "etcd"))
+    here.begin_with(3, "--etcd-dir", str(etcd.directory / "etcd"))
     here.directory, here.version = etcd.directory, etcd.version  # type: ignore[attr-defined]
     yield here
     here.close()

@@ -36,7 +36,7 @@ def etcd(request: pytest.FixtureRequest) -> Etcd:
 
 @pytest.fixture
 def cluster(tmp_path: Path):
-    """Not started yet. Without --etcd, it runs the etcd that `usual_etcd` chooses."""
+    """Not started yet. Without --etcd-dir, it runs the etcd that `usual_etcd` chooses."""
     if not NEWEST:
         pytest.skip("no etcd on this machine; run lab/bin/binaries")
     here = Cluster.at(tmp_path)
@@ -45,7 +45,7 @@ def cluster(tmp_path: Path):
 
 
 def of(etcd: Etcd) -> tuple[str, str]:
-    return ("--etcd", str(etcd.directory / "etcd"))
+    return ("--etcd-dir", str(etcd.directory / "etcd"))
 
 
 @only_long
@@ -61,7 +61,7 @@ def test_a_cluster_grows_from_one_to_five_members_and_back_during_writes(
         cluster.run("apply", "--yes")
         assert list(cluster.states().values()) == ["voting"] * 5
         cluster.name_members(0, 1, 2)
-        cluster.run("apply", "--yes", "--remove", "etcd-3", "--remove", "etcd-4")
+        cluster.run("apply", "--yes", "--allow-removal", "etcd-3", "--allow-removal", "etcd-4")
         assert list(cluster.states().values()) == ["voting"] * 3
         cluster.run("member", "remove", "etcd-2", "--yes")
         cluster.run("member", "remove", "etcd-1", "--yes")
@@ -73,7 +73,7 @@ def test_a_cluster_grows_from_one_to_five_members_and_back_during_writes(
 def test_one_apply_replaces_all_three_members_one_after_the_other(cluster: Cluster, etcd: Etcd):
     cluster.begin_with(3, *of(etcd))
     cluster.name_members(3, 4, 5)
-    gone = [word for name in ("etcd-0", "etcd-1", "etcd-2") for word in ("--remove", name)]
+    gone = [word for name in ("etcd-0", "etcd-1", "etcd-2") for word in ("--allow-removal", name)]
     with cluster.under_load() as seen:
         shown = cluster.run("apply", "--yes", *gone).out
     assert "5 voters" not in shown, "the cluster may grow by one member only"
@@ -90,7 +90,7 @@ def test_several_changes_of_one_file_are_one_plan(cluster: Cluster):
     cluster.name_members(0, 3, 2, 4)
     cluster.edit("etcd:\n", "etcd:\n  options: {max-txn-ops: 256}\n")
     with cluster.under_load():
-        cluster.run("apply", "--yes", "--remove", "etcd-1")
+        cluster.run("apply", "--yes", "--allow-removal", "etcd-1")
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-2", "etcd-3", "etcd-4")
 
 
@@ -259,7 +259,16 @@ CHANGES = {
     "option": ("apply", "--yes"),
     "restart": ("restart", "--yes"),
     "move": ("apply", "--yes"),
-    "swap": ("apply", "--yes", "--remove", "etcd-0", "--remove", "etcd-1", "--remove", "etcd-2"),
+    "swap": (
+        "apply",
+        "--yes",
+        "--allow-removal",
+        "etcd-0",
+        "--allow-removal",
+        "etcd-1",
+        "--allow-removal",
+        "etcd-2",
+    ),
 }
 
 
@@ -415,7 +424,7 @@ def test_a_learner_that_copies_much_data_reports_its_progress(
     asyncio.run(filled(cluster, 600))
     client, peer = cluster.ports[1]
     ports = ("--client-port", str(client), "--peer-port", str(peer))
-    said = cluster.run("member", "add", "etcd-1", *ports, "--yes", "--events").out
+    said = cluster.run("member", "add", "etcd-1", *ports, "--yes", "-o", "json").out
     events = [json.loads(line) for line in said.splitlines() if line.startswith('{"event"')]
     kinds = [event["event"] for event in events]
     assert kinds[0] == "planned" and {"started", "waiting", "done"} <= set(kinds)

@@ -116,7 +116,7 @@ def test_one_command_makes_a_full_cluster_writable_again_without_losing_a_key(
     small_cluster(folder, etcd)
     last = fill(folder)
     assert "NOSPACE" in folder.run("status", code=1).out
-    done = folder.run("recover", "nospace", "--keep-revisions", "2", "--yes").out
+    done = folder.run("recover", "nospace", "--keep-history", "2", "--yes").out
     assert "disarm the alarm NOSPACE" in done and "check that the cluster accepts writes" in done
     assert max(sizes(folder)) < QUOTA // 2
     folder.run("health")
@@ -148,7 +148,7 @@ def test_a_full_cluster_is_repaired_after_its_dead_member_was_removed(folder: Fo
     refused = folder.run("recover", "nospace", "--yes", code=3)
     assert "etcdpilot repair" in refused.err, refused.err
     folder.run("member", "remove", "etcd-2", "--yes", code=1)  # the alarm is still raised
-    folder.run("recover", "nospace", "--keep-revisions", "2", "--yes")
+    folder.run("recover", "nospace", "--keep-history", "2", "--yes")
     folder.run("ctl", "--", "put", "/new", "1")
 
 
@@ -162,11 +162,11 @@ def test_if_the_keys_themselves_fill_the_database_the_message_says_what_to_do(
     file.write_text(file.read_text().replace("16MiB", "8MiB"))
     folder.run("apply", "--yes")
     assert put_large(folder, 1) == 0
-    ended = folder.run("recover", "nospace", "--keep-revisions", "0", "--yes", code=6)
+    ended = folder.run("recover", "nospace", "--keep-history", "0", "--yes", code=6)
     assert "as large as its quota" in ended.err and "kv ls /full/" in ended.err
     assert "NOSPACE" in folder.run("status", code=1).out
     folder.run("ctl", "--", "del", "/full/1", "/full/7")
-    folder.run("recover", "nospace", "--keep-revisions", "0", "--yes")
+    folder.run("recover", "nospace", "--keep-history", "0", "--yes")
     folder.run("health")
 
 
@@ -183,7 +183,7 @@ def test_defragmentation_goes_member_by_member_the_leader_last_where_it_is_worth
     before = sizes(folder)
     assert "much free space" in folder.run("defrag", "--min-free", "100", "--yes").out
     lines = [
-        json.loads(line) for line in folder.run("defrag", "--yes", "--events").out.splitlines()
+        json.loads(line) for line in folder.run("defrag", "--yes", "-o", "json").out.splitlines()
     ]
     done = [each["says"] for each in lines if each.get("event") == "done"]
     order = [text.split()[1].rstrip(",") for text in done if text.startswith("defragment ")]

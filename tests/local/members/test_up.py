@@ -35,7 +35,9 @@ def etcd(request: pytest.FixtureRequest) -> Etcd:
 
 
 def up(folder: Folder, etcd: Etcd, *more: str) -> dict[str, Any]:
-    return folder.run("-o", "json", "up", "--etcd", str(etcd.directory / "etcd"), *more).document
+    return folder.run(
+        "-o", "json", "up", "--etcd-dir", str(etcd.directory / "etcd"), *more
+    ).document
 
 
 def state(folder: Folder) -> Path:
@@ -204,7 +206,7 @@ def test_members_that_died_before_their_first_entry_begin_again(tmp_path: Path, 
     others."""
     here = Cluster.at(tmp_path)
     try:
-        ended = here.run_and_kill("before:6", "up", "--etcd", str(etcd.directory / "etcd"))
+        ended = here.run_and_kill("before:6", "up", "--etcd-dir", str(etcd.directory / "etcd"))
         assert ended.code == KILLED and "start etcd-0" in last_begun(here.state / "journal.jsonl")
         for name in here.members():
             here.kill(name)

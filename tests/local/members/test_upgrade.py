@@ -39,7 +39,7 @@ def cluster(tmp_path: Path):
 
 
 def began_with(cluster: Cluster, version: str) -> None:
-    cluster.begin_with(3, "--etcd", str(THERE[version] / "etcd"))
+    cluster.begin_with(3, "--etcd-dir", str(THERE[version] / "etcd"))
 
 
 def upgrade(cluster: Cluster, version: str, code: int = 0):
@@ -170,7 +170,7 @@ def follow_advice_about_v2_data(cluster: Cluster, said: str) -> None:
 @only_long
 def test_an_upgrade_to_3_6_says_how_to_remove_keys_of_the_v2_api(cluster: Cluster, is_edited):
     require("3.5.35", "3.6.16")
-    cluster.begin_with(1, "--etcd", str(THERE["3.5.35"] / "etcd"))
+    cluster.begin_with(1, "--etcd-dir", str(THERE["3.5.35"] / "etcd"))
     options(cluster, "enable-v2: true")
     assert v2(cluster, "PUT", "seeded", "yes") == 201
     options(cluster)
@@ -191,7 +191,7 @@ def test_an_upgrade_to_3_6_waits_until_the_stored_membership_is_correct(
 ):
     """3.5.1 does not store that a learner was promoted. With 3.6, it would be a learner again."""
     require("3.5.1", "3.5.35", "3.6.16")
-    cluster.begin_with(1, "--etcd", str(THERE["3.5.1"] / "etcd"))
+    cluster.begin_with(1, "--etcd-dir", str(THERE["3.5.1"] / "etcd"))
     cluster.add(1)
     cluster.add(2)
     upgrade(cluster, "3.5.35")

@@ -195,7 +195,7 @@ def test_check_finds_what_is_wrong_and_ends_with_one(folder: Path):
         "ca.pem",
         "--ca",
         "ca.pem",
-        "--host",
+        "--san",
         "127.0.0.1",
         "-o",
         "json",
@@ -206,12 +206,12 @@ def test_check_finds_what_is_wrong_and_ends_with_one(folder: Path):
         for finding in file["findings"]
     }
     assert ended.returncode == 1 and rules == {"TLS-003", "TLS-004", "TLS-009", "TLS-015"}
-    assert "TLS-003" in pki(folder, "check", "server.pem", "--host", "127.0.0.1").stdout
+    assert "TLS-003" in pki(folder, "check", "server.pem", "--san", "127.0.0.1").stdout
 
 
 def test_check_accepts_a_certificate_with_its_key(tmp_path: Path):
     files = new_files(tmp_path)
-    good = pki(tmp_path, "check", "server.pem", "ca.pem", "--ca", "ca.pem", "--host", "127.0.0.1")
+    good = pki(tmp_path, "check", "server.pem", "ca.pem", "--ca", "ca.pem", "--san", "127.0.0.1")
     assert good.returncode == 0, good.stdout
     issued = datetime.now(UTC) - timedelta(days=83)
     files.write("server", replace(LOOPBACK, lifetime=timedelta(days=90)), issued)
@@ -223,7 +223,7 @@ def test_check_reports_a_certificate_of_another_ca_and_a_key_of_another_certific
     arguments = [
         "--ca",
         str(theirs.folder / "ca.pem"),
-        "--key",
+        "--private-key",
         str(theirs.folder / "server-key.pem"),
     ]
     ended = pki(tmp_path, "check", str(ours.folder / "server.pem"), *arguments)

@@ -1,4 +1,4 @@
-"""Today's code opens what each released commit has written, and prints all that it has printed.
+"""Today's code opens what each released commit has written, and prints all that the last one has.
 See tests/released/record.py."""
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def keys_of(session: Session) -> dict[str, str]:
 
 
 @pytest.mark.timeout(900)  # about 90 commands
-def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
+def test_all_json_fields_and_routes_of_the_last_release_still_exist(folder):
     session = session_in(folder, free_ports())
     for part in (session.plan, session.build, session.look, session.end):
         part()
@@ -64,8 +64,7 @@ def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
     team.build()
     team.look()
     today = session.facts | team.facts
-    found = {each: breaks(read_facts(HERE / each / "output.txt"), today) for each in RELEASES}
-    assert found == {each: [] for each in RELEASES}
+    assert breaks(read_facts(HERE / LATEST / "output.txt"), today) == []
 
 
 @each_release

@@ -41,7 +41,7 @@ def cluster(tmp_path: Path):
 
 
 def begin(cluster: Cluster, members: int) -> str:
-    cluster.begin_with(members, "--etcd", str(OLD / "etcd"), "--no-tls")
+    cluster.begin_with(members, "--etcd-dir", str(OLD / "etcd"), "--no-tls")
     return f"http://127.0.0.1:{cluster.ports[0][0]}"
 
 
@@ -176,7 +176,7 @@ def test_turning_the_v2_api_off_before_the_upgrade_takes_effect(cluster: Cluster
 
 @pytest.mark.skipif(not OLDER.exists(), reason="needs etcd 3.2: run lab/bin/binaries --tools")
 def test_calls_that_3_2_lacks_are_not_taken_for_faults(cluster: Cluster):
-    cluster.begin_with(2, "--etcd", str(OLDER / "etcd"), "--no-tls")
+    cluster.begin_with(2, "--etcd-dir", str(OLDER / "etcd"), "--no-tls")
     with SyncClient(f"http://127.0.0.1:{cluster.ports[0][0]}") as client:
         client.put("leased", "value", lease=client.leases.grant(600).id)
     cluster.run("health")

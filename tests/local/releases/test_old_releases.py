@@ -45,7 +45,7 @@ def cluster(tmp_path: Path):
 
 
 def begin(cluster: Cluster, etcd: Etcd, members: int) -> str:
-    cluster.begin_with(members, "--etcd", str(etcd.directory / "etcd"), "--no-tls")
+    cluster.begin_with(members, "--etcd-dir", str(etcd.directory / "etcd"), "--no-tls")
     return f"http://127.0.0.1:{cluster.ports[0][0]}"
 
 
@@ -105,7 +105,7 @@ def test_everyday_commands_work_and_say_what_they_could_not_check(cluster: Clust
 
 
 def test_renewed_certificates_of_3_1_come_with_the_restart_that_they_need(cluster: Cluster):
-    cluster.begin_with(1, "--etcd", str(ETCD_3_1.directory / "etcd"))
+    cluster.begin_with(1, "--etcd-dir", str(ETCD_3_1.directory / "etcd"))
     before = cluster.members()
     said = cluster.run("pki", "renew", "--yes").out
     assert Capability.RELOAD_CERTIFICATES.lack in said and "afterwards" not in said
@@ -127,7 +127,7 @@ def test_nothing_changes_if_a_release_or_an_option_is_missing_further_on(cluster
 
 
 def test_3_2_with_authentication_first_needs_the_patch_for_leases(cluster: Cluster):
-    cluster.begin_with(1, "--etcd", str(ETCD_3_2.directory / "etcd"))
+    cluster.begin_with(1, "--etcd-dir", str(ETCD_3_2.directory / "etcd"))
     for words in ("user add root:secret", "user grant-role root root", "auth enable"):
         cluster.run("ctl", "--", *words.split())
     text = cluster.file.read_text()
@@ -137,7 +137,7 @@ def test_3_2_with_authentication_first_needs_the_patch_for_leases(cluster: Clust
 
 @only_long
 def test_a_cluster_without_v3_data_and_v2_keys_reaches_3_6_in_one_command(cluster: Cluster):
-    cluster.run("up", "--members", "1", "--etcd", str(ETCD_3_1.directory / "etcd"))
+    cluster.run("up", "--members", "1", "--etcd-dir", str(ETCD_3_1.directory / "etcd"))
     cluster.file.write_text(set_option(cluster.file.read_text(), "debug", "false"))
     cluster.run("upgrade", "3.6", *all_directories(), "--yes", patience=600)
     assert releases(cluster) == {"3.6.16"} and "enable-v2" not in cluster.file.read_text()
@@ -149,7 +149,7 @@ def test_a_cluster_without_v3_data_and_v2_keys_reaches_3_6_in_one_command(cluste
 
 @only_long
 def test_an_upgrade_from_3_1_that_is_killed_again_and_again_loses_nothing(cluster: Cluster):
-    cluster.begin_with(3, "--etcd", str(ETCD_3_1.directory / "etcd"))
+    cluster.begin_with(3, "--etcd-dir", str(ETCD_3_1.directory / "etcd"))
     export = '{"key": "/service/leader", "value": "db-1"}\n{"end": true, "keys": 1}\n'
     cluster.run("kv", "import", "-", "--api", "v2", stdin=export)
     upgrade = ("upgrade", "3.6", *all_directories(), "--yes")

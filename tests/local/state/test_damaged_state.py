@@ -137,7 +137,7 @@ def test_no_import_overwrites_files_that_an_earlier_one_has_saved(state: StateFo
 def test_status_names_a_damaged_certificate_and_the_suggested_commands_bring_the_cluster_back(
     folder: Folder,
 ) -> None:
-    folder.run("up", "--members", "1", "--etcd", str(every_line()[-1].directory / "etcd"))
+    folder.run("up", "--members", "1", "--etcd-dir", str(every_line()[-1].directory / "etcd"))
     (folder.path / ".etcdpilot" / "dev" / "client.crt").write_bytes(b"")
     said = folder.run("status", code=2).err
     assert "client.crt is damaged" in said

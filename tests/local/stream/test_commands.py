@@ -109,7 +109,7 @@ def test_record_through_faults_and_go_back(cluster: LocalCluster, tmp_path: Path
     assert b"2 keys" in drilled.stdout and b"Checked" in drilled.stderr
 
     def restored(*words: str) -> tuple[int, list[str]]:
-        run(cluster, "restore", *words, "--from", str(second), "--yes-i-mean", "test")
+        run(cluster, "restore", *words, "--store", str(second), "--yes-i-mean", "test")
         found = json.loads(kv(cluster, "get", "/app/", "--prefix", "-o", "json"))
         return found["header"]["revision"], [each["value_text"] for each in found["kvs"]]
 

@@ -12,7 +12,6 @@ from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
 import etcdpilot
-from etcdpilot.cli.apply import apply
 from etcdpilot.cli.main import main
 from etcdpilot.console.errors import show
 from etcdpilot.console.selecting.cluster_selection import default_state
@@ -144,9 +143,3 @@ def test_an_error_with_a_code_names_the_command_that_explains_it(
     monkeypatch.setattr("sys.argv", ["etcdpilot", "apply"])
     show(Refusal("The cluster would lose quorum.", "", "Wait.", "I2").error)
     assert capsys.readouterr().err.splitlines()[-1] == "  More about I2: etcdpilot explain I2"
-
-
-def test_the_former_name_of_an_option_still_works_and_is_hidden() -> None:
-    context = apply.make_context("apply", ["--allow-thin"])
-    assert context.params["reduced_redundancy"] is True
-    assert "--allow-thin" not in apply.get_help(context)

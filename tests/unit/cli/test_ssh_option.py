@@ -7,7 +7,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.model.selection import TAKE_VIA
 from etcdpilot.observing.installed import own_machine
 
-COMMANDS = {f"{verb} a --host new.invalid": "--via" for verb in sorted(TAKE_VIA)}
+COMMANDS = {f"{verb} a new.invalid": "--via" for verb in sorted(TAKE_VIA)}
 COMMANDS["member remove a"] = "--host"
 
 

@@ -237,7 +237,7 @@ def said_during_restore(words, command, monkeypatch):
 
 
 def test_a_restore_into_another_cluster_suggests_commands_for_that_one(folder, monkeypatch):
-    words = ["./x.db", "-f", "cluster.yaml", "--to", "my other.yaml"]
+    words = ["./x.db", "-f", "cluster.yaml", "--into", "my other.yaml"]
     assert said_during_restore(words, Command("status"), monkeypatch) == [
         "etcdpilot status -f 'my other.yaml'"
     ]

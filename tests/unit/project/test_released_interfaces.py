@@ -11,11 +11,9 @@ import pytest
 
 from etcdpilot.clusterfile import cache
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.documents import step_document
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codec import decode
 from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafCertificate, Text
-from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.platforms.systemd import needs_restart
 from etcdpilot.releases import archives
@@ -27,35 +25,28 @@ from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.context.machines import document_of, with_kept_timers
 from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
-from tests.released.program import FIRST, HERE, RELEASES, releases_with
+from tests.released.program import FIRST, HERE, LATEST, RELEASES, releases_with
 from tests.support.states import writing
 from tests.unit.planning.sample_hosts import GOOD, host
 
 
 def test_all_released_commits_are_recorded():
-    assert {path.parent.name for path in HERE.glob("*/names.txt")} == set(RELEASES)
+    assert {path.parent.name for path in HERE.glob("*/built")} == set(RELEASES)
 
 
-# Neither exported nor documented: see docs/reference/compatibility.md.
-WITHDRAWN = ("python Prescription", "python FindingFacts.behind")
+def released_names():
+    return read_facts(HERE / LATEST / "names.txt")
 
 
-def names_of(release):
-    names = read_facts(HERE / release / "names.txt")
-    return {subject: words for subject, words in names.items() if not subject.startswith(WITHDRAWN)}
-
-
-def test_commands_flags_keys_and_python_names_of_all_releases_still_exist():
-    today = inspection.names()
-    broken = {each: breaks(names_of(each), today) for each in RELEASES}
-    assert broken == {each: [] for each in RELEASES}
+def test_commands_flags_keys_and_python_names_of_the_last_release_still_exist():
+    assert breaks(released_names(), inspection.names()) == []
 
 
 def test_a_removed_flag_is_a_break(monkeypatch):
     from etcdpilot.cli.plan import plan
 
     monkeypatch.setattr(plan, "params", [each for each in plan.params if each.name != "out"])
-    found = breaks(read_facts(HERE / FIRST / "names.txt"), inspection.names())
+    found = breaks(released_names(), inspection.names())
     assert found == ["command etcdpilot plan has lost --out="]
 
 
@@ -64,8 +55,9 @@ def test_a_renamed_parameter_a_new_required_one_and_a_removed_method_are_breaks(
 
     monkeypatch.setattr(LocalCluster, "kill", lambda self, member, *, how: None)
     monkeypatch.delattr(LocalCluster, "stop")
-    assert breaks(read_facts(HERE / FIRST / "names.txt"), inspection.names()) == [
+    assert breaks(released_names(), inspection.names()) == [
         "python LocalCluster.kill has lost name=",
+        "python LocalCluster.kill requires:#1",
         "python LocalCluster.kill requires:how",
         "python LocalCluster.stop is missing",
     ]
@@ -81,13 +73,6 @@ def test_a_json_field_that_is_missing_or_has_another_type_is_a_break():
         "json has lost .a[].b=number",
         "json has lost .d",
     ]
-
-
-def test_one_variable_gives_steps_their_former_names_in_json(monkeypatch):
-    step = CreateAuthorities(("peer-ca",))
-    assert step_document(step)["step"] == "CreateAuthorities"
-    monkeypatch.setenv("ETCDPILOT_FORMER_NAMES", "1")
-    assert step_document(step)["step"] == "MakeAuthorities"
 
 
 # Stored data

@@ -111,7 +111,7 @@ def test_an_import_takes_only_declared_records(name: str):
 
 def test_an_import_learns_what_is_unfinished_and_keeps_a_pause_of_this_machine(tmp_path: Path):
     first, second = in_memory(tmp_path), StateFolder(tmp_path / "second")
-    destroy = OpenOperation(OperationKind.DESTROY, ("destroy", "--gone", "a"))
+    destroy = OpenOperation(OperationKind.DESTROY, ("destroy", "--lost", "a"))
     with locked(first, "destroy", NOW) as held:
         held.write(IDENTITY, PROD)
         note_paused(held, "orders")

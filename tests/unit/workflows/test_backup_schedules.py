@@ -337,7 +337,7 @@ def test_without_systemd_the_suggested_commands_keep_what_was_typed(
 ) -> None:
     monkeypatch.setattr(systemd_timer, "BOOTED", tmp_path / "missing")
     write_built_cluster(tmp_path)
-    refused = run_schedule(tmp_path, "daily", "--keep", "14d").exception
+    refused = run_schedule(tmp_path, "daily", "--keep-daily", "14").exception
     assert isinstance(refused, SpecError)
     assert "backup schedule daily --keep-daily 14 --cron" in str(refused.remedy)
     assert "backup schedule daily --keep-daily 14 --on-members" in str(refused.remedy)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.backup_stores import find_where, with_store
 from etcdpilot.console.results import backups as views
 from etcdpilot.console.selecting.endpoints import AnyCluster, opened
@@ -38,13 +38,13 @@ if TYPE_CHECKING:
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
 )
 @click.option("--member", help="Member to take the snapshot from.  [default: the healthiest]")
-@renamed_option(
+@click.option(
     "--scheduled",
-    "--prune",
     "scheduled",
     is_flag=True,
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )
+@flag("--prune", "scheduled", hidden=True)  # in the timers that commit 804df4f has installed
 @flag("--new-store", help="Create a new store in place of a lost one.")
 def save(
     call: Invocation,

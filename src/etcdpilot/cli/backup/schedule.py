@@ -1,7 +1,6 @@
 """`backup schedule`: takes backups regularly."""
 
 import asyncio
-import re
 from functools import partial
 
 import click
@@ -18,24 +17,10 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.units import plural
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
-RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of the former --keep
-
-
-def read_keep(ctx: click.Context, option: click.Parameter, text: str | None) -> dict[str, int]:
-    """The cluster file's `backup.keep` for `14d`; empty without the option."""
-    if text is None:
-        return {}
-    found = re.fullmatch(r"([1-9][0-9]{0,4})([hdw]?)", text)
-    if found is None:
-        raise click.BadParameter("write 14d for 14 days, 24h, 8w, or a number of backups")
-    return {RULES[found[2]]: int(found[1])}
-
 
 @click.command()
 @click.argument("when", metavar="[SCHEDULE]", required=False)
 @shared(FILE)
-@click.option("--every", "schedule_", default=None, hidden=True)
-@click.option("--keep", callback=read_keep, hidden=True)
 @KEEP
 @flag("--cron", help="Print a line for crontab; install nothing.")
 @flag(
@@ -48,8 +33,6 @@ def read_keep(ctx: click.Context, option: click.Parameter, text: str | None) -> 
 def schedule(
     call: Invocation,
     when: str | None,
-    schedule_: str | None,
-    keep: dict[str, int],
     cron: bool,
     on_members: bool,
     removing: bool,
@@ -65,8 +48,8 @@ def schedule(
     Without --on-members, this machine gets a timer for backups alone, unless it has that of
     `upkeep install`.
     """
-    chosen, when = call.select_cluster(needs_hosts=on_members), schedule_ or when or ""
-    keep |= {rule: number for rule, number in numbers.items() if number}
+    chosen, when = call.select_cluster(needs_hosts=on_members), when or ""
+    keep = {rule: number for rule, number in numbers.items() if number}
     if removing:
         (remove_from_members if on_members else remove_here)(call, chosen)
     elif on_members:

@@ -11,7 +11,6 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of, finding_document
-from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.selecting.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.spec.certificates import name_text
@@ -29,9 +28,8 @@ if TYPE_CHECKING:
     type=click.Path(path_type=Path),
     help="File with the CA certificates to trust.  [default: the CAs among FILES]",
 )
-@renamed_option(
+@click.option(
     "--private-key",
-    "--key",
     "key",
     type=click.Path(path_type=Path),
     help="The key of the certificate.  [default: the key file next to it]",
@@ -41,9 +39,8 @@ if TYPE_CHECKING:
     type=click.Choice(["server", "peer", "client"]),
     help="What the certificate is for.  [default: guessed from the file name]",
 )
-@renamed_option(
+@click.option(
     "--san",
-    "--host",
     "hosts",
     multiple=True,
     help="A name or address that the certificate must cover. Can be repeated.",

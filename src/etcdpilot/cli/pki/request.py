@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import write_private
@@ -31,9 +30,8 @@ if TYPE_CHECKING:
     metavar="DIR",
     help="Copy the requests to this directory.",
 )
-@renamed_option(
+@click.option(
     "--new-address",
-    "--address",
     "addresses",
     multiple=True,
     metavar="NAME=HOST",

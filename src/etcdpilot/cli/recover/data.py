@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.backup_stores import Finder, is_on_member
 from etcdpilot.console.recovery.recoveries import RECOVERY, recover_cluster
 from etcdpilot.console.selecting.invocation import (
@@ -51,9 +51,8 @@ NEW_FILE = click.Path(dir_okay=False, path_type=Path)
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="With PATH: the WAL of the member, if it is elsewhere.",
 )
-@renamed_option(
+@click.option(
     "--key-list",
-    "--keys",
     "keys",
     type=NEW_FILE,
     help="With PATH: list every key as certain or doubtful in this file, as JSON lines.  "

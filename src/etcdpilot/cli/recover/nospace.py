@@ -3,15 +3,13 @@
 import click
 
 from etcdpilot.console.changing.changes import maintain
-from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
 @click.command()
 @shared(FILE, ENDPOINTS)
-@renamed_option(
+@click.option(
     "--keep-history",
-    "--keep-revisions",
     "keep",
     default=1000,
     show_default=True,

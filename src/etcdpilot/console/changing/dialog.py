@@ -154,7 +154,7 @@ def ignoring_closed_output() -> Iterator[None]:
 def confirm(question: str) -> None:
     """Ask a yes-or-no question. Raises Refused if the answer is no, or if there is no terminal.
 
-    Questions are written to stderr: stdout may be read by a program (`--events`, `-o json`).
+    Questions are written to stderr: stdout may be read by a program (`-o json`).
     """
     if not sys.stdin.isatty():
         raise Refused(

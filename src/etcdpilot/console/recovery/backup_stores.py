@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.groups import OPENED_COPY, RenamedOption
+from etcdpilot.console.groups import OPENED_COPY
 from etcdpilot.console.selecting.cluster_selection import Callback, NoClusterFile, select_cluster
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.invocation import Invocation
@@ -40,18 +40,14 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.member_snapshots import MemberSnapshot
 
 
-store_option = partial(
-    click.option,
-    "url",
+with_store = click.option(
     "--store",
-    "--from",
-    cls=RenamedOption,
+    "url",
     envvar="ETCDPILOT_BACKUPS",
     metavar="PLACE",
     help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
     "file, or the state directory]",
 )
-with_store = store_option("--to")
 
 
 def remember_for_reading(ctx: click.Context, option: click.Parameter, value: Any) -> None:

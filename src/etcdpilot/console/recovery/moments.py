@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import Callback
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.codec import encode
@@ -28,7 +28,7 @@ IGNORE_HASH = flag(
 )
 
 
-def at_option(doing: str, *names: str) -> Callable[[Callback], Callback]:
+def at_option(doing: str, name: str = "--at") -> Callable[[Callback], Callback]:
     """The command gets `at`: a PastMoment, or None."""
 
     def parse(
@@ -39,8 +39,8 @@ def at_option(doing: str, *names: str) -> Callable[[Callback], Callback]:
         except ValueError as error:
             raise click.BadParameter(f"{clean(str(error))} Write {FORMS}.") from None
 
-    return renamed_option(
-        *(names or ("--at",)),
+    return click.option(
+        name,
         "at",
         metavar="TIME",
         callback=parse,

@@ -266,7 +266,7 @@ ENDPOINTS_OR_VIA = together(ENDPOINTS_ONLY, over_ssh("--via"))  # if --host mean
 YES = flag("--yes", help="Do not ask for confirmation.")
 DRY_RUN = flag("--dry-run", "only_preview", help="Show what would be done, and change nothing.")
 # Of a command that changes a cluster: its JSON is the plan, then one event a line.
-EVENTS = together(OUTPUT, DRY_RUN, flag("--events", hidden=True))
+EVENTS = together(OUTPUT, DRY_RUN)
 DIFF = flag(
     "--diff",
     expose_value=False,

@@ -4,7 +4,7 @@ from functools import partial
 
 import click
 
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import Decorator, together
 
 TOOLS_HELP = "With --pods: an image with sh and GNU coreutils."
@@ -17,9 +17,8 @@ TOOLS_FOR_COPIES = click.option(
     expose_value=False,
     callback=lambda context, _, image: context.meta.update(tools_image=image),
 )
-ALLOW_REDUCED_REDUNDANCY = renamed_option(
+ALLOW_REDUCED_REDUNDANCY = click.option(
     "--allow-reduced-redundancy",
-    "--allow-thin",
     "reduced_redundancy",
     is_flag=True,
     help="Remove a healthy member before its replacement has joined. Lowers the fault tolerance meanwhile.",
@@ -47,8 +46,8 @@ SSH_LOGIN = together(
 )
 
 # Each command says in its help what it uses these for.
-etcd_dir_option = partial(renamed_option, "--etcd-dir", "--etcd", "etcd")
-etcd_image_option = partial(renamed_option, "--etcd-image", "--image", "image", default="")
+etcd_dir_option = partial(click.option, "--etcd-dir", "etcd")
+etcd_image_option = partial(click.option, "--etcd-image", "image", default="")
 ca_key_option = partial(click.option, "--ca-key", default="", metavar="FILE")
 
 
@@ -59,9 +58,7 @@ def yes_i_mean(text: str) -> Decorator:
 MEANT = yes_i_mean(
     "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
 )
-KEY_PREFIX = renamed_option(
-    "--key-prefix", "--prefix", "prefix", default="", help="Only keys with this prefix."
-)
+KEY_PREFIX = click.option("--key-prefix", "prefix", default="", help="Only keys with this prefix.")
 
 # By their keys below `backup.keep`, in the order of `RetentionPolicy`.
 KEEP_RULES = {

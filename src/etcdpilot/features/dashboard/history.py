@@ -24,7 +24,7 @@ from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, happ
 from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.model.codec import FORMER_NAMES, TAG, decode, encode
+from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import state_home
@@ -281,17 +281,8 @@ def record_status(
     if status != own and status != before and not is_overtaken:
         add_events(db, list(happened(before, status, at)))
         changed, before = at, status
-    values = (changed, max(at, seen), stored_text(before or status))
+    values = (changed, max(at, seen), json.dumps(encode(before or status)))
     db.execute("INSERT OR REPLACE INTO sight VALUES (1, ?, ?, ?)", values)
-
-
-def stored_text(status: RecordedStatus) -> str:
-    """Encode a status with the former names of its types: older releases may share the file."""
-    former = {present: name for name, present in FORMER_NAMES.items()}
-    document = encode(status)
-    for value in (document, *document["members"]):
-        value[TAG] = former[value[TAG]]
-    return json.dumps(document)
 
 
 def add_events(db: sqlite3.Connection, events: Sequence[Happening]) -> None:

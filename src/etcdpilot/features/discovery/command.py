@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
@@ -27,8 +27,8 @@ def discovery() -> None:
     "--listen", default="127.0.0.1:2381", show_default=True, help="ADDRESS:PORT to listen on."
 )
 @click.option("--data", help="File for the tokens.  [default: ./discovery.sqlite3]")
-@renamed_option("--tls-cert", "--cert", "cert", default="", help="Certificate, to serve over TLS.")
-@renamed_option("--tls-key", "--key", "key", default="", help="Key of the certificate.")
+@click.option("--tls-cert", "cert", default="", help="Certificate, to serve over TLS.")
+@click.option("--tls-key", "key", default="", help="Key of the certificate.")
 @click.option(
     "--public",
     default="",
@@ -87,9 +87,8 @@ def serve(
 
 
 @discovery.command()
-@renamed_option(
+@click.option(
     "--members",
-    "--size",
     "size",
     type=click.IntRange(1, 64),
     default=3,

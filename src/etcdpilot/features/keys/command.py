@@ -15,7 +15,7 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
-from etcdpilot.console.groups import Verbs, flag, renamed_option
+from etcdpilot.console.groups import Verbs, flag
 from etcdpilot.console.recovery.backup_stores import with_keys, with_store
 from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.selecting.invocation import DRY_RUN, Invocation
@@ -365,9 +365,8 @@ def history(where: KeyCluster, names: tuple[str, ...], only_etcd: bool, secrets:
 @click.argument(
     "source", metavar="FILE", type=click.Path(exists=True, dir_okay=False, path_type=Path)
 )
-@renamed_option(
+@click.option(
     "--etcd-prefix",
-    "--prefix",
     "prefix",
     default=FLANNEL_PREFIX,
     show_default=True,

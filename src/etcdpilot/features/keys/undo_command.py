@@ -43,7 +43,7 @@ ACCEPT_UNSAVED = flag(
 @click.command()
 @of_cluster
 @click.argument("names", metavar="PREFIX", nargs=-1, type=click.UNPROCESSED)
-@at_option("Undo the changes after", "--since", "--at")
+@at_option("Undo the changes after", "--since")
 @click.option("--revision", type=click.IntRange(1), help="Go back to this revision.")
 @BACKUP(
     help="Go back to the keys of this backup, or to those that `kv undo` or `kv import` has saved."

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.libs.saved_text import changed_lines
@@ -30,15 +30,14 @@ PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 
 @click.command()
 @click.argument("files", nargs=-1, required=True, type=click.Path())
-@renamed_option(
+@click.option(
     "--etcd-version",
-    "--etcd",
     "release",
     metavar="VERSION",
     help="The release of etcd.  [default: all since 3.4]",
 )
 @flag("--fix", help="Write the corrections into the files.")
-@renamed_option("--yes", "-y", is_flag=True, help="With --fix: do not ask.")
+@click.option("--yes", is_flag=True, help="With --fix: do not ask.")
 @shared(OUTPUT, DRY_RUN)
 def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:
     """Find what would fail in hand-written files for etcd, and show how to correct it.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say, warn
-from etcdpilot.console.groups import Verbs, flag, renamed_option
+from etcdpilot.console.groups import Verbs, flag
 from etcdpilot.console.selecting.endpoints import (
     AnyCluster,
     absolute,
@@ -151,9 +151,8 @@ def grafana(call: Invocation, without_export: bool) -> None:
     metavar="FILE",
     help="Write the metrics into this file once, for the textfile collector of node_exporter. `-` prints them.",
 )
-@renamed_option(
+@click.option(
     "--interval",
-    "--every",
     "every",
     type=click.FloatRange(1),
     default=60.0,

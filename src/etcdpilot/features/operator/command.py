@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
@@ -35,9 +35,8 @@ SECRET = Matching("secret", r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", "the name o
 IMAGE = Matching(
     "image", r"\w[\w./:@-]{0,500}", "the name of an image, such as example.com/etcdpilot:1"
 )
-WATCH = renamed_option(
+WATCH = click.option(
     "--watch-namespace",
-    "--watch",
     "watched",
     multiple=True,
     type=NAMESPACE,
@@ -107,6 +106,8 @@ def distinct(names: tuple[str, ...]) -> tuple[str, ...]:
 
 @operator.command()
 @WATCH
+# In the Deployments that earlier releases have installed, which may get only a new image.
+@click.option("--watch", "watched", multiple=True, type=NAMESPACE, hidden=True)
 @click.option("--image", type=IMAGE, help="Image of etcdpilot, for the pods that restore data.")
 @click.option("--context", default="", help="Context of the kubeconfig, outside of a pod.")
 @click.option(

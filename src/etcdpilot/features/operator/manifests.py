@@ -127,7 +127,7 @@ def deployment(
         "args": [
             *("operator", "run", f"--image={image}", f"--folder={FOLDER}"),
             *("--metrics-address=$(POD_IP)", f"--metrics-port={METRICS_PORT}"),
-            *(f"--watch={each}" for each in watched),
+            *(f"--watch-namespace={each}" for each in watched),
         ],
         "env": [
             {"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},

@@ -108,7 +108,6 @@ def read_request(text: str) -> OperatorRequest:
     options = []
     while words:
         name = words.pop(0)
-        name = "--lost" if name == "--gone" else name  # its former name
         if name not in OPTIONS[verb]:
             raise wrong(text, f"{name[:40]!r} is not one of: {', '.join(OPTIONS[verb])}.")
         if name in TAKE_VALUES and not words:

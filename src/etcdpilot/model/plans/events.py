@@ -1,4 +1,4 @@
-"""Events while a plan is carried out, for the terminal, the journal and `--events`."""
+"""Events while a plan is carried out, for the terminal, the journal and `-o json`."""
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.membership import Membership

@@ -178,7 +178,7 @@ def test_a_byte_order_mark_hides_the_first_line_of_an_environment_file(tmp_path)
 def test_a_guess_is_never_written(name, text, tmp_path):
     path = tmp_path / name
     path.write_text(text)
-    said = run("--fix", "--yes", "--etcd", "3.7", str(path))
+    said = run("--fix", "--yes", "--etcd-version", "3.7", str(path))
     assert " LINT-00" in said.output
     assert path.read_text() == text
 
@@ -187,7 +187,7 @@ def test_a_guess_is_never_written(name, text, tmp_path):
 def test_a_correction_never_turns_on_an_option_that_loses_data(name, tmp_path):
     path, text = tmp_path / "etcd.env", f"ETCD_NAME=a\nETCD_DATA_DIR=/d\n{name}=true\n"
     path.write_text(text)
-    assert "Remove it. As ETCD_" in run("--fix", "--yes", "--etcd", "3.6", str(path)).output
+    assert "Remove it. As ETCD_" in run("--fix", "--yes", "--etcd-version", "3.6", str(path)).output
     assert path.read_text() == text
 
 

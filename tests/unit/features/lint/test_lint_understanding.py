@@ -164,7 +164,10 @@ def test_an_alias_within_its_own_anchor_is_refused():
 
 def test_a_release_may_be_named_with_a_v(tmp_path):
     path = saved(tmp_path, "a.service", start("--enable-v2"))
-    assert [run("--etcd", release, path).exit_code for release in ("v3.5", "v3.6")] == [0, 1]
+    assert [run("--etcd-version", release, path).exit_code for release in ("v3.5", "v3.6")] == [
+        0,
+        1,
+    ]
 
 
 @pytest.mark.parametrize(

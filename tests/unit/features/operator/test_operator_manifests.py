@@ -40,9 +40,12 @@ def by_name(objects) -> dict[tuple[str, ...], dict]:
     [
         ((), ()),
         (("--pull-secret", "login"), ("--set", "imagePullSecrets[0].name=login")),
-        (("--watch", "ops"), ("--set", "watch={ops}")),
-        (("--watch", "ops"), ("--set", "watch=ops")),
-        (("--watch=b", "--watch=a", "--only=operator"), ("--set=watch={b,a},definition=false",)),
+        (("--watch-namespace", "ops"), ("--set", "watch={ops}")),
+        (("--watch-namespace", "ops"), ("--set", "watch=ops")),
+        (
+            ("--watch-namespace=b", "--watch-namespace=a", "--only=operator"),
+            ("--set=watch={b,a},definition=false",),
+        ),
     ],
 )
 def test_the_chart_and_the_command_give_the_same_objects(options, values):
@@ -72,7 +75,7 @@ def test_the_operator_can_neither_edit_a_spec_nor_delete_a_volume():
 
 
 def test_for_one_namespace_only_the_definition_and_its_roles_need_an_administrator():
-    objects = printed("--namespace", "shop", "--watch", "shop")
+    objects = printed("--namespace", "shop", "--watch-namespace", "shop")
     outside = [each for each in objects if each["metadata"].get("namespace") != "shop"]
     assert outside == [*printed("--only", "definition"), *printed("--only", "roles")]
 

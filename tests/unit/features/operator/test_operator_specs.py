@@ -181,7 +181,7 @@ def test_the_time_of_a_request_means_the_same_later_and_in_another_zone():
         "restore /a/b.db",
         "restore ../a",
         "restore a --from b",
-        "destroy --gone",
+        "destroy --lost",
         "restore --at",
         "restore --at yesterday",
         "restore --revision 0",
