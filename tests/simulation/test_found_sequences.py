@@ -258,7 +258,7 @@ def test_a_member_leaves_from_the_new_address_at_which_it_was_recovered(begin):
     assert user.type("recover quorum").code == 0
     assert user.type("member remove etcd-2").code == 0
     assert why_unhealthy(user) == ""
-    assert not any(each.is_enabled for each in user.world.machines[HOSTS[5]].services.values())
+    assert not user.world.machines[HOSTS[5]].service("etcd").is_enabled  # its timer depends on it
 
 
 def test_a_learner_that_answers_does_not_hide_the_loss_of_the_only_voter(begin):

@@ -158,6 +158,7 @@ class Life(Judge):
             "recovery-key": self.first_key,
             "keep": self.chance.choice(({"last": 1}, {"last": 2}, {"daily": 2})),
             "stream": {"keep": "1d"},
+            "on-members": False,  # the model knows only what is in the stores
         }
         if self.sequence.is_encrypted:
             backup["encrypt-to"] = [self.first_key]

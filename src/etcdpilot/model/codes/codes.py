@@ -330,7 +330,7 @@ FINDINGS: dict[str, Explanation] = {
     ),
     "TLS-024": Explanation(
         "A member still accepts revoked certificates",
-        "Its host was unreachable during `etcdpilot pki revoke`, or that command was interrupted.",
+        "Its host was unreachable during `pki revoke`, or that command was interrupted.",
         "Whoever has the key of a revoked certificate can still use this member.",
         "`etcdpilot apply` gives it the list, and restarts it to end the open connections.",
     ),

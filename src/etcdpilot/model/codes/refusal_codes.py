@@ -349,7 +349,7 @@ REFUSALS: dict[str, Explanation] = {
         "The serial number of a certificate is not known",
         "An earlier release has issued it without recording that, and its file is not where it was written.",
         "A revocation list has only serial numbers, so the certificate stays valid.",
-        "Put the client's present certificate back where `etcdpilot pki client` wrote it, or run `etcdpilot pki rotate-ca`.",
+        "Put the client's present certificate back where `pki client` wrote it, or run `etcdpilot pki rotate-ca`.",
     ),
     # Keys and measurements
     "REF-050": Explanation(
