@@ -37,6 +37,7 @@ def set_keep(user, keep):
 def deleted_by(user, command=TIMER):
     before = stored(user)
     wait(user, 1)
+    user.world.run_timers()
     must(user, command)
     return before - stored(user)
 

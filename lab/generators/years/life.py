@@ -31,6 +31,7 @@ class Life:
         self.end = self.began + fate.seconds
         self.events = list(fate.events)
         self.extra_runs = {self.end}
+        self.day_of_snapshots = None
         self.is_silent = False  # the watcher has reported the missing heartbeat
         self.complains = False  # the last run has not exited with 0
         self.sizes_in_trouble, self.yearly_sizes = [], {}
@@ -79,7 +80,19 @@ class Life:
         if leader and not leader.store.is_full:  # etcd compacts, as the cluster file asks
             leader.data.store = leader.store.compact(leader.store.revision)
         self.world.settle()
+        self.run_members_timers()
         self.judge.look()
+
+    def run_members_timers(self):
+        """The snapshots of skipped days are left out. Each host keeps only its newest."""
+        if self.hour // DAY == self.day_of_snapshots:
+            return
+        self.day_of_snapshots = self.hour // DAY
+        self.world.run_timers()
+        for machine in self.world.machines.values():
+            snapshots = sorted(path for path in machine.files if path.startswith("/var/backups/"))
+            for path in snapshots[:-1]:
+                del machine.files[path]
 
     # ---- which runs are made ----
 
