@@ -108,7 +108,11 @@ def test_a_first_rule_waits_too_but_a_wider_or_removed_one_counts_at_once(begin)
 def test_a_rule_that_is_typed_as_an_option_is_applied(user):
     must(user, "backup schedule --keep-last 2 --cron")
     assert len(deleted_by(user)) == 2
-    must(user, "plan --exit-code")
+    plan = json.loads(user.site.run(("plan", "-o", "json")).out)
+    assert "retention" not in plan
+    assert [step["title"] for step in plan["steps"]] == [
+        "install the timer for snapshots on etcd-0"
+    ]
 
 
 def test_a_saved_plan_covers_only_the_backups_that_it_has_shown(user):

@@ -206,7 +206,7 @@ def take_over(
             name = fetch_from_backups(call, url, key, is_trusted=trust_state_copy)
             chosen = call.select_cluster()  # its file may have a new `state.signed-by`
         source = f"from {clean(name)}" if name else "that it had"
-        if chosen.wanted.pods is None:
+        if not chosen.wanted.abilities.holds_state:
             asyncio.run(workflow.claim(chosen.wanted, chosen.state, say))
         elif this_copy:
             asyncio.run(workflow.record_identity_of_pods(chosen))
@@ -237,7 +237,7 @@ def fetch_from_backups(
 
 
 def taken_over_text(chosen: SelectedCluster, source: str) -> Advice:
-    if chosen.wanted.pods is not None:
+    if chosen.wanted.abilities.holds_state:
         told = f"The state {source} is in {chosen.places.whole} now. To see it:"
         return Remedy(told, Command("status"))
     return Remedy(

@@ -149,8 +149,8 @@ tls:
   mode: mutual                           # clients and members need certificates
   profile: per-member                    # each member has its own keys
   key: ecdsa-p256
-  lifetime: {{ca: 10y}}                    # certificates last as long as their CA
-# Each member takes a daily snapshot on its host, unless `backup.on-members` is false.
+  lifetime: {{ca: 10y}}                    # certificates last as long
+# Each member saves a daily snapshot, unless `backup.on-members` is false.
 {backup}
 # `host` is the address for SSH. If members and clients use another one,
 # add `address` or `interface`.
@@ -188,7 +188,7 @@ hosts:
 tls:
   mode: mutual                           # clients and members need certificates
   key: ecdsa-p256
-  lifetime: {{ca: 10y}}                    # certificates last as long as their CA
+  lifetime: {{ca: 10y}}                    # certificates last as long
 {backup}
 # A number, or a list such as [{{name: etcd-0, zone: zone-a}}, …].
 members: 3

@@ -43,6 +43,7 @@ KNOWN_CALLS = {
     "backups/directory.py": 4,
     "features/confd/staged_file.py": 2,
     "files/atomic_writes.py": 2,
+    "files/secret_files.py": 1,
     "hosts/connection/host_keys.py": 1,
     "hosts/local.py": 1,
     "hosts/data_directory/data_restore.py": 1,

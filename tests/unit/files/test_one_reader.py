@@ -47,6 +47,7 @@ NOT_OF_USERS = (
     "observing/recorded_state.py",
     "observing/probes/sockets.py",
     "rendering/container_runs.py",
+    "state/adoptions.py",
     "state/generations.py",
     "state/lease.py",
     "state/runs.py",

@@ -29,6 +29,7 @@ STORIES = {
     "hosts/test_story_of_compose.py": "recover/repair",
     "hosts/test_story_of_k3s.py": "recover/repair",
     "hosts/test_story_of_patroni.py": "use/patroni",
+    "hosts/test_unattended_life.py": None,
     "kubernetes/test_story_of_kubeadm.py": "deploy/kubeadm",
     "kubernetes/pods/test_story_of_a_chart.py": "recover/repair",
     "kubernetes/pods/guided_cluster.py": "deploy/operator",

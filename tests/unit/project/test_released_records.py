@@ -78,7 +78,9 @@ def test_the_timers_of_a_release_have_the_same_units(tmp_path, release):
     written = inspection.timers(tmp_path)
     for name in ("backup.sh", "etcd-backup.service"):
         del written[name], recorded[name]
-    assert written == recorded
+    # A unit without it is reported as outdated once Prometheus has a certificate there.
+    for_prometheus = "ReadWritePaths=-/etc/prometheus/etcd-dev\n"
+    assert {name: text.replace(for_prometheus, "") for name, text in written.items()} == recorded
 
 
 @pytest.mark.parametrize("release", releases_with("timers"))

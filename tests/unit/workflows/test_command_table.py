@@ -45,7 +45,7 @@ RECOVERY = [
 ]
 # Each command, and words that make another change of it.
 VARIANTS = {
-    "apply": ["--new-password a", "--allow-revert", "--allow-reduced-redundancy"],
+    "apply": ["--new-password a", "--allow-revert", "--allow-reduced-redundancy", "--empty"],
     "defrag": ["--member etcd-1", "--min-share 20", "--min-free 3", "--all"],
     "down": [],
     "member start etcd-1": ["etcd-2"],
@@ -63,6 +63,7 @@ VARIANTS = {
     "member update etcd-1 127.0.0.2": [],
     "pki renew": [],
     "pki rescue": ["--new-ca"],
+    "pki revoke billing": ["--replaced"],
     "pki rotate-ca": ["--until issued", "--again", "--allow-client-lockout", "--yes"],
     "recover data": RECOVERY,
     "recover nospace": ["--keep-history 0"],

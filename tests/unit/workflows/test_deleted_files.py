@@ -100,7 +100,7 @@ async def test_the_report_of_a_repair_leads_to_the_copy(holder, tmp_path, inside
 
 
 async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):
-    seen = Mock(open_database=f"/proc/{holder.pid}/fd/3")
+    seen = Mock(holder_of_deleted_data=holder.pid)
     monkeypatch.setattr(files, "examine", AsyncMock(return_value=seen))
     place = MemberLocation("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
     site = RebuildSite(
@@ -121,7 +121,7 @@ async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, 
 
 def step_context():
     driver = Mock(at_data=lambda changes: nullcontext(LocalMachine().run))
-    return Mock(driver=lambda _: driver, clock=SystemClock(), problems=[])
+    return Mock(driver=lambda _: driver, clock=SystemClock(), problems=[], installed=())
 
 
 async def test_a_restore_says_that_the_files_have_ended_with_their_process(holder, tmp_path):

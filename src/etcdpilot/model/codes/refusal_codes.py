@@ -334,8 +334,8 @@ REFUSALS: dict[str, Explanation] = {
         "The certificate is in use",
         "A member, a consumer or etcdpilot itself has a certificate of that name, or its host could not be asked.",
         "Revoking it would lock that one out.",
-        "Remove the member or the consumer first. Or run `etcdpilot pki renew`, and then `etcdpilot pki revoke NAME "
-        "--replaced`.",
+        "Take the member or the consumer out of the cluster file first, and apply that. Or run "
+        "`etcdpilot pki renew`, and then `etcdpilot pki revoke NAME --replaced`.",
     ),
     "REF-066": Explanation(
         "The members would accept revoked certificates",
@@ -344,6 +344,7 @@ REFUSALS: dict[str, Explanation] = {
         "gRPC clients.",
         "A certificate would be called revoked, and still work.",
         "Upgrade etcd, or remove that option. With certificates of others, let their CA revoke them.",
+        does=(Act.UPGRADE,),
     ),
     "REF-067": Explanation(
         "The serial number of a certificate is not known",

@@ -55,6 +55,8 @@ class Abilities:
     follows_manager: bool
     # The hosts record the generation of the state, of which several machines may have a copy.
     records_generation: bool
+    # The platform holds the only state, beside the members' own certificates.
+    holds_state: bool
     # `member replace` writes `retire` into the cluster file. Otherwise only the state has it.
     retires_in_file: bool
     # Members can take backups on a schedule.
@@ -97,6 +99,7 @@ OF_LOCAL_PROCESSES = Abilities(
     stays_stopped=False,
     follows_manager=False,
     records_generation=True,
+    holds_state=False,
     retires_in_file=True,
     has_timers=False,
     is_created_by_up=True,
@@ -128,6 +131,7 @@ OF_SYSTEMD = Abilities(
     stays_stopped=False,
     follows_manager=False,
     records_generation=True,
+    holds_state=False,
     retires_in_file=True,
     has_timers=True,
     is_created_by_up=False,
@@ -168,6 +172,7 @@ OF_PODS = Abilities(
     stays_stopped=True,
     follows_manager=False,
     records_generation=False,  # there is only one state, in a Secret
+    holds_state=True,
     retires_in_file=False,  # Argo CD or Flux would undo the edit
     has_timers=False,
     is_created_by_up=False,
@@ -199,6 +204,7 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     stays_stopped=False,
     follows_manager=False,
     records_generation=False,
+    holds_state=False,
     retires_in_file=True,
     has_timers=False,
     is_created_by_up=False,

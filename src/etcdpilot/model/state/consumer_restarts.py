@@ -2,12 +2,15 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.state.patroni import PatroniNode
+
+if TYPE_CHECKING:  # `status` reads this record, and has to be quick
+    from etcdpilot.model.spec.consumers import ConsumerSpec
 
 APPLY = Command("apply")
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
@@ -17,11 +18,13 @@ from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA as DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.state.old_logs import OldLogs
 from etcdpilot.model.state.restored_auth import RestoredAuth
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.consumers import ConsumerSpec
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have the v2 keys."
@@ -49,6 +52,8 @@ class Programs:
         `prefixes` has the name of each listed Patroni whose settings were read, and its prefix. A
         Patroni that was not read is taken for one of the others.
         """
+        from etcdpilot.model.spec.consumers import Program  # too slow for `status`
+
         unread = {x.name for x in consumers if x.is_patroni_on_host} - dict(prefixes).keys()
         listed = {prefix for _, prefix in prefixes}
         others = tuple(prefix for prefix in self.patroni if prefix not in listed)

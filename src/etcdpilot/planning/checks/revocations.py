@@ -10,8 +10,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.checks.last_runs import releases
 from etcdpilot.rendering.revocation_list import users_list
 
-NOT_ENFORCED = "REF-066"
-
 
 def unenforced_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """Refuse a cluster file with which revoked certificates would be accepted again.
@@ -28,13 +26,13 @@ def no_list_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     """Refuse a cluster whose members cannot get a list from etcdpilot, or would not need one."""
     if not wanted.encrypted:
         what = f"{wanted.name} has no certificates: tls.mode is off."
-        yield Refusal(what, "", "Take the client's user out of `auth` instead.", NOT_ENFORCED)
+        yield Refusal(what, "", "Take the client's user out of `auth` instead.", "REF-066")
     elif not wanted.issues_certificates:
         yield Refusal(
             f"The certificates of {wanted.name} are not issued by etcdpilot.",
             "So it does not know their serial numbers.",
             "Let their CA revoke them, and give etcd its list with client-crl-file and peer-crl-file.",
-            NOT_ENFORCED,
+            "REF-066",
         )
     elif wanted.adopted is not None and not wanted.adopted.client_certificates:
         yield Refusal(
@@ -44,7 +42,7 @@ def no_list_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
                 "Give each client a certificate, remove adopted.client-certificates from the cluster file, and run:",
                 Command("apply"),
             ),
-            NOT_ENFORCED,
+            "REF-066",
         )
     else:
         yield from users_list_refusals(wanted)
@@ -56,7 +54,7 @@ def users_list_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
             f"The cluster file gives the members a revocation list of your own: {path}.",
             "etcd reads only one list, so it would accept the certificates that etcdpilot revokes.",
             "Keep that list yourself, or remove client-crl-file and peer-crl-file from the cluster file.",
-            NOT_ENFORCED,
+            "REF-066",
         )
 
 
@@ -74,6 +72,6 @@ def bypass_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                     "Remove that option from the cluster file and apply it, or upgrade first:",
                     Command("upgrade {}", fixed),
                 ),
-                NOT_ENFORCED,
+                "REF-066",
             )
             return

@@ -19,7 +19,6 @@ from etcdpilot.planning.checks.ownership import unreachable_refusals
 from etcdpilot.planning.converge import revocations
 from etcdpilot.planning.converge.watches import watch_warnings, with_watches_ended
 
-IN_USE, UNKNOWN_SERIAL = "REF-065", "REF-067"
 ROTATE = Command("pki rotate-ca")
 
 
@@ -80,7 +79,9 @@ def in_use_refusal(name: str, user: KeyOwner) -> Refusal:
     why = "It would be locked out. Nothing was revoked."
     if user.name != name:
         remedy = Remedy("Give it a certificate of its own first:", Command("pki renew"), revoke)
-        return Refusal(f"A certificate of {name} may still be used by {who}.", why, remedy, IN_USE)
+        return Refusal(
+            f"A certificate of {name} may still be used by {who}.", why, remedy, "REF-065"
+        )
     remedy = Remedy(
         "To give it a new key, and revoke the earlier ones:",
         Command("pki renew"),
@@ -91,7 +92,7 @@ def in_use_refusal(name: str, user: KeyOwner) -> Refusal:
     elif user.kind is OwnerKind.CONSUMER:
         retire = "If it is retired, take it out of `consumers` in the cluster file, and run:"
         remedy = Remedy(remedy, retire, Command("apply"), revoke)
-    return Refusal(f"The certificate of {who} is in use.", why, remedy, IN_USE)
+    return Refusal(f"The certificate of {who} is in use.", why, remedy, "REF-065")
 
 
 def unknown_serial_refusal(name: str) -> Refusal:
@@ -99,7 +100,7 @@ def unknown_serial_refusal(name: str) -> Refusal:
         f"No serial number of {name} is known, so its certificates cannot be revoked.",
         "An earlier release has issued them without recording that, and their files are not here.",
         Remedy("Only a new CA ends them. Every client then needs a new certificate:", ROTATE),
-        UNKNOWN_SERIAL,
+        "REF-067",
     )
 
 

@@ -132,7 +132,8 @@ async def record_late_silence(context: LockedContext, declared: Collection[str])
 
     For the first 40 s after a node is lost, Kubernetes still shows its pods as running.
     """
-    if context.wanted.pods is not None and set(declared).difference(recorded_lost(context)):
+    reports_late = context.wanted.abilities.report_seconds > 0
+    if reports_late and set(declared).difference(recorded_lost(context)):
         assume_lost(context, hosts_of_members(context, declared))
         await still_lost(context)
         context.state.keep_assumed()

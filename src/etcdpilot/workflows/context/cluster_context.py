@@ -206,7 +206,7 @@ async def borrowed_credentials(
 
     Its Secret lay beside that of the state, so this needs no further right. It is never recorded.
     """
-    if wanted.pods is None or not wanted.encrypted:
+    if not (wanted.abilities.holds_state and wanted.encrypted):
         return None
     if state.read(CLIENT_CA) is not None or state.authorities():
         return None

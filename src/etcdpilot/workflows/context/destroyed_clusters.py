@@ -17,7 +17,7 @@ async def destroyed_lineages(wanted: ClusterSpec, state: StateFolder) -> list[Li
     folders = (state.root.parent / ARCHIVE).glob(f"{wanted.name}-*")
     states = [StateFolder(folder, RecordDirectory(folder)) for folder in folders]
     with suppress(EtcdpilotError):  # what cannot be read proves no purpose
-        if wanted.pods is not None:
+        if wanted.abilities.holds_state:
             retired = await retired_secrets(state)
         else:
             retired = list(retired_versions(state)) if state.places.is_shared else []

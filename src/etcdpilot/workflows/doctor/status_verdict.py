@@ -91,7 +91,7 @@ async def may_have_hidden_fault(status: Status, context: ClusterContext) -> bool
 
 def has_lost_its_secret(status: Status, context: ClusterContext) -> bool:
     """Tell whether members in pods answer, although their state is gone."""
-    has_members = context.wanted.pods is not None and not status.is_missing
+    has_members = context.wanted.abilities.holds_state and not status.is_missing
     return has_members and context.state.identity() is None
 
 

@@ -169,7 +169,7 @@ def require_own_copy(chosen: SelectedCluster) -> None:
         raise refusal_by(operation, chosen.wanted.name).error
     if chosen.wanted.issues_certificates:  # otherwise the hosts can tell what is needed
         require_records(chosen, "There is no state on this machine to take over with.")
-    if chosen.wanted.pods is not None and StateFolder(chosen.state).identity() is not None:
+    if chosen.wanted.abilities.holds_state and StateFolder(chosen.state).identity() is not None:
         raise nothing_to_take_over(chosen.places)
 
 

@@ -472,7 +472,7 @@ def test_a_lost_state_gets_only_advice_that_can_work(
     state = replace(inputs(), wanted=cluster(tls={"issuer": issuer}, backup=backup))
     refusal = ownership.of_another_state(state, names)
     assert ("--decrypt-with" in str(refusal.remedy)) == bool(key)
-    assert (way_out in str(refusal.remedy)) == (issuer.issues_here or not place)
+    assert way_out in str(refusal.remedy)
     assert refusal.what.split()[1] == ("members" if place else "hosts" if B in names else "host")
 
 
