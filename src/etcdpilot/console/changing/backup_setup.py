@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.upkeep.first_backup import FirstBackup, take_first_backup
 from etcdpilot.workflows.upkeep.protection import (
-    Protection,
+    BackupSetup,
     ProtectionRequest,
     check_remotely,
     prepare,
@@ -22,7 +22,7 @@ from etcdpilot.workflows.upkeep.protection import (
 from etcdpilot.workflows.upkeep.recovery_key import RecoveryKey, members_with_access
 
 
-def preview_backups(chosen: SelectedCluster, protection: Protection) -> Advice:
+def preview_backups(chosen: SelectedCluster, protection: BackupSetup) -> Advice:
     asyncio.run(check_remotely(chosen, protection))
     return texts.dry_run_text(protection, chosen.file)
 

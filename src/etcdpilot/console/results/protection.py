@@ -11,10 +11,10 @@ from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.upkeep.first_backup import FirstBackup
-    from etcdpilot.workflows.upkeep.protection import Protection
+    from etcdpilot.workflows.upkeep.protection import BackupSetup
 
 
-def dry_run_text(protection: Protection, file: Path) -> Advice:
+def dry_run_text(protection: BackupSetup, file: Path) -> Advice:
     key, keys = protection.key, protection.changed
     lines = []
     if key.file is not None:
@@ -26,7 +26,7 @@ def dry_run_text(protection: Protection, file: Path) -> Advice:
     return Remedy(*lines)
 
 
-def key_text(protection: Protection, file: Path) -> Advice:
+def key_text(protection: BackupSetup, file: Path) -> Advice:
     key, keys = protection.key, protection.changed
     lines = []
     if key.file is not None:
@@ -51,7 +51,7 @@ def backup_text(first: FirstBackup) -> Advice:
     return Remedy(*lines)
 
 
-def backup_document(protection: Protection, first: FirstBackup) -> dict[str, object]:
+def backup_document(protection: BackupSetup, first: FirstBackup) -> dict[str, object]:
     return {
         "store": protection.backup.store,
         "public_key": protection.key.public,

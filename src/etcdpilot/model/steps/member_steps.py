@@ -62,7 +62,9 @@ class AddLearner(StepFacts):
     member: str
     peer_urls: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
+    traits = (
+        Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN | Trait.RESHAPES
+    )
     hosts = ()
 
     @property
@@ -109,7 +111,9 @@ class PromoteLearner(StepFacts):
     member: str
     if_equal: tuple[str, ...] = field(default=(), compare=False)
 
-    traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
+    traits = (
+        Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN | Trait.RESHAPES
+    )
     hosts = ()
     effects = NO_EFFECT
 
@@ -136,7 +140,9 @@ class RemoveMember(HasReason):
     because: str
 
     # Possible during an alarm: a dead or damaged member may prevent its repair.
-    traits = Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN | Trait.INTERRUPTS_CLIENTS
+    traits = (
+        Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN | Trait.INTERRUPTS_CLIENTS | Trait.RESHAPES
+    )
     hosts = ()
 
     @property

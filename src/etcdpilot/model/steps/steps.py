@@ -444,7 +444,7 @@ class SaveSnapshot(KeepsMembership, HasReason):
     is_urgent: bool = False  # the plan goes on even if no store takes it
     names_new_cas: bool = False  # every store must take it, since any may be the one that is left
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.RESHAPES
     hosts = ()
     effects = NO_EFFECT
 

@@ -11,8 +11,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.serials import KeyOwner, OwnedCertificate, OwnerKind, Serials
-from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
-from etcdpilot.model.steps.steps import SaveSnapshot, Step, WriteFiles
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.ownership import unreachable_refusals
@@ -23,7 +23,7 @@ ROTATE = Command("pki rotate-ca")
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class SelectedCertificates:
     """The unexpired certificates of one name, by what `pki revoke` does with them."""
 
     name: str
@@ -33,7 +33,9 @@ class Selection:
     refusal: Refusal | None = None
 
 
-def select(name: str, serials: Serials, inputs: PlanningInput, *, only_replaced: bool) -> Selection:
+def select(
+    name: str, serials: Serials, inputs: PlanningInput, *, only_replaced: bool
+) -> SelectedCertificates:
     """Choose all certificates of a name, except those that are in use.
 
     If the name has no other meaning than a present member, a listed consumer or etcdpilot itself,
@@ -65,7 +67,7 @@ def select(name: str, serials: Serials, inputs: PlanningInput, *, only_replaced:
         refusal = in_use_refusal(name, used_by[0])
     elif unknown and not revoked:
         refusal = unknown_serial_refusal(name)
-    return Selection(name, tuple(revoked), tuple(unknown), tuple(kept), refusal)
+    return SelectedCertificates(name, tuple(revoked), tuple(unknown), tuple(kept), refusal)
 
 
 def in_use_refusal(name: str, user: KeyOwner) -> Refusal:
@@ -144,9 +146,8 @@ def first_lists_warning(inputs: PlanningInput) -> str:
 
 def unfinished_refusals(inputs: PlanningInput, first_lists: Plan) -> Iterator[Refusal]:
     """Refuse if the plan for the `first_lists` would also change the members or their release."""
-    of_others = AddLearner | PromoteLearner | RemoveMember | SaveSnapshot
     steps = (each.step for each in first_lists.steps)
-    titles = [step.title for step in steps if isinstance(step, of_others)]
+    titles = [step.title for step in steps if Trait.RESHAPES in step.traits]
     if titles:
         yield Refusal(
             f"Another change of {inputs.wanted.name} is not finished.",

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, SpecError
 from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -34,7 +33,7 @@ from etcdpilot.workflows.pki.deliveries import end_problems_of
 class Revocation:
     """What `pki revoke` has achieved, by a look at the members afterwards."""
 
-    selection: revoke.Selection
+    selection: revoke.SelectedCertificates
     refusing: tuple[str, ...]  # members that have the list, and read it
     waiting: tuple[str, ...]  # the other members, such as those on unreachable hosts
     connected: tuple[str, ...]  # members that may still have connections from before
@@ -61,13 +60,16 @@ class Revocation:
         return None
 
 
+@dataclass
 class Revoking:
     """Plans the revocation of one name. A second run finishes an interrupted one."""
 
-    def __init__(self, name: str, show: Callable[[Revocation], None], *, only_replaced: bool):
-        self.name, self.show, self.only_replaced = name, show, only_replaced
-        self.selection: revoke.Selection | None = None
-        self.watched: set[str] = set()  # the labels of the clients' certificates, before
+    name: str
+    show: Callable[[Revocation], None]
+    only_replaced: bool
+    selection: revoke.SelectedCertificates | None = None
+    # The labels of the clients' certificates, before.
+    watched: set[str] = field(default_factory=set)
 
     def change(self) -> Change:
         return Change(
@@ -149,7 +151,7 @@ def unrecorded_before(serials: Serials, inputs: PlanningInput) -> datetime | Non
 
 
 def nothing_to_revoke(
-    selection: revoke.Selection, serials: Serials, inputs: PlanningInput
+    selection: revoke.SelectedCertificates, serials: Serials, inputs: PlanningInput
 ) -> SpecError:
     """Explain that a name has no certificate to revoke, or none that is known here."""
     name = selection.name

@@ -67,7 +67,7 @@ class ProtectionRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Protection:
+class BackupSetup:
     """Holds a request that has passed the checks, and the cluster as it will be."""
 
     key: RecoveryKey
@@ -82,7 +82,7 @@ class Protection:
         return self.wanted.backup
 
 
-def prepare(chosen: SelectedCluster, request: ProtectionRequest) -> Protection:
+def prepare(chosen: SelectedCluster, request: ProtectionRequest) -> BackupSetup:
     """Check all that needs neither the hosts nor the store. Writes nothing."""
     require_records(chosen, "No backups can be taken yet.")
     before = chosen.wanted.backup or BackupSpec("")
@@ -107,7 +107,7 @@ def prepare(chosen: SelectedCluster, request: ProtectionRequest) -> Protection:
     signer = Keyring.of(wanted, StateFolder(chosen.state)).signing_key()
     if signer is None or signer.public not in before.keys.signed_by:
         changed += ("signed-by",)
-    return Protection(key, store, wanted, changed, "" if former == new_url else former)
+    return BackupSetup(key, store, wanted, changed, "" if former == new_url else former)
 
 
 def changed_keys(text: str, edited: str) -> tuple[str, ...]:
@@ -119,7 +119,7 @@ def backup_section(text: str) -> dict[str, Any]:
     return read_document(text).get("backup") or {}
 
 
-def require_writable_store(protection: Protection, *, root_creates: bool) -> None:
+def require_writable_store(protection: BackupSetup, *, root_creates: bool) -> None:
     """Raise SpecError if the store is a directory that this user can neither use nor create."""
     store = protection.backup.stores[0]
     if store.is_remote:
@@ -196,14 +196,14 @@ def listed_keys(text: str, name: str) -> tuple[str, ...]:
     return (keys,) if isinstance(keys, str) else tuple(keys)
 
 
-async def check_remotely(chosen: SelectedCluster, protection: Protection) -> None:
+async def check_remotely(chosen: SelectedCluster, protection: BackupSetup) -> None:
     """Raise what the edit would be refused for, or why the store cannot be read. Writes nothing."""
     await files_in(single_store(protection.wanted, chosen.state), f"{chosen.wanted.name}/")
     if chosen.wanted.has_hosts:
         require_no_refusals(await preview(chosen.file, chosen.state, editing(protection, "")))
 
 
-async def protect(chosen: SelectedCluster, protection: Protection, dialog: Dialog) -> None:
+async def protect(chosen: SelectedCluster, protection: BackupSetup, dialog: Dialog) -> None:
     """Try the store, and then write the key and the cluster file.
 
     The hosts record the edit, so that an older cluster file cannot take the encryption back.
@@ -221,7 +221,7 @@ async def protect(chosen: SelectedCluster, protection: Protection, dialog: Dialo
         await edit_file(chosen.file, state, change.edit)
 
 
-def editing(protection: Protection, signer: str) -> Change:
+def editing(protection: BackupSetup, signer: str) -> Change:
     """Describe the edit of the cluster file. It needs no step, and applies no pending edit."""
 
     async def edit(file: CurrentFile) -> str:
