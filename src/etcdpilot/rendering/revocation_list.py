@@ -1,5 +1,6 @@
 """The file with a member's revocation list, and the options that name it."""
 
+from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec
 from etcdpilot.model.spec.revocations import EMPTY_LIST, LIST_FILE, LIST_OPTIONS, RevocationList
@@ -20,6 +21,11 @@ def users_list(spec: ClusterSpec) -> str:
     return ""
 
 
+def release_reads_list(spec: ClusterSpec) -> bool:
+    """Tell whether this etcd has the options for a list. Before 3.3, it would not start."""
+    return spec.version is None or all(available(name, spec.version) for name in LIST_OPTIONS)
+
+
 def can_have_list(spec: ClusterSpec) -> bool:
     """Tell whether etcdpilot keeps the members' list, once they have one.
 
@@ -27,7 +33,7 @@ def can_have_list(spec: ClusterSpec) -> bool:
     """
     is_named = any(list_path(each) in dict(each.options).values() for each in spec.members)
     is_ours = spec.issues_certificates or (spec.encrypted and is_named)
-    return spec.has_hosts and is_ours and not users_list(spec)
+    return spec.has_hosts and is_ours and release_reads_list(spec) and not users_list(spec)
 
 
 def wanted_list(spec: ClusterSpec, recorded: RecordedState) -> RevocationList | None:

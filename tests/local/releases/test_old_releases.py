@@ -111,6 +111,7 @@ def test_renewed_certificates_of_3_1_come_with_the_restart_that_they_need(cluste
     assert Capability.RELOAD_CERTIFICATES.lack in said and "afterwards" not in said
     assert cluster.members() != before
     assert "TLS-011" not in cluster.run("pki", "status", "-o", "json").out
+    assert "only from 3.3 on" in cluster.run("pki", "revoke", "billing", "--yes", code=3).err
     cluster.run("plan", "--exit-code")
 
 

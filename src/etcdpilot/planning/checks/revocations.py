@@ -8,7 +8,7 @@ from etcdpilot.model.etcd.releases import RECOMMENDED, bypasses_revocation_list
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.checks.last_runs import releases
-from etcdpilot.rendering.revocation_list import users_list
+from etcdpilot.rendering.revocation_list import release_reads_list, users_list
 
 
 def unenforced_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
@@ -32,6 +32,13 @@ def no_list_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
             f"The certificates of {wanted.name} are not issued by etcdpilot.",
             "So it does not know their serial numbers.",
             "Let their CA revoke them, and give etcd its list with client-crl-file and peer-crl-file.",
+            "REF-066",
+        )
+    elif not release_reads_list(wanted):
+        yield Refusal(
+            f"etcd {wanted.version} cannot refuse revoked certificates.",
+            "It reads a revocation list only from 3.3 on.",
+            Remedy("Replace the CAs instead:", Command("pki rotate-ca")),
             "REF-066",
         )
     elif wanted.adopted is not None and not wanted.adopted.client_certificates:
