@@ -105,13 +105,17 @@ def needs_copy(data: PerishableData, steps: Sequence[Step], members: Membership)
     """Tell whether these steps would free deleted files that may have writes of their own.
 
     A voter that answers and leaves has none: the gate compares it with those that stay. To copy
-    its files would suspend it, which the quorum may not afford.
+    its files would suspend it, which the quorum may not afford. Without a quorum, a hung member is
+    not restarted at all: its process may have the only data, and a copy does not make that safe.
     """
     fate = first_decisive_effect(data, steps)
     if not data.is_in_process or fate not in (DataEffect.STOPS, DataEffect.DISMISSES):
         return False
-    ends_cluster = any(Trait.ENDS_CLUSTER in step.traits for step in steps)
-    return ends_cluster or members.state_of(data.member) is not MemberState.VOTING
+    if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
+        return True
+    if fate is DataEffect.STOPS and not members.quorum.holds:
+        return False
+    return members.state_of(data.member) is not MemberState.VOTING
 
 
 def stop_warnings(steps: Sequence[Step], perishable: Iterable[PerishableData]) -> Iterator[str]:
