@@ -63,11 +63,13 @@ def new_cluster(cluster: Cluster) -> tuple[str, ...]:
     return ("-f", str(file), "--state", str(file.parent / "state"))
 
 
-def test_a_saved_plan_of_a_new_cluster_records_only_its_token(cluster: Cluster, tmp_path: Path):
+def test_a_saved_plan_of_a_new_cluster_records_only_its_token_and_an_empty_list(
+    cluster: Cluster, tmp_path: Path
+):
     place = (*new_cluster(cluster)[:2], "--state", str(tmp_path / "state"))
     cluster.run("plan", *place, "--out", str(tmp_path / "plan.json"))
     written = {path.name for path in (tmp_path / "state").iterdir()}
-    assert written == {"identity.json", "lock", ".gitignore"}
+    assert written == {"identity.json", "revoked.json", "lock", ".gitignore"}
     token = json.loads((tmp_path / "state" / "identity.json").read_text())["token"]
     cluster.run("plan", *place, "--out", str(tmp_path / "again.json"))
     assert json.loads((tmp_path / "state" / "identity.json").read_text())["token"] == token

@@ -48,7 +48,8 @@ def test_the_tutorials_commands_make_the_tutorials_files(folder: Path):
         )
         assert made.returncode == 0 and made.stdout == "", made.stderr
         assert chain((folder / f"{profile}.pem").read_bytes(), (folder / "ca.pem").read_bytes())
-    modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in folder.iterdir()}
+    files = (path for path in folder.iterdir() if path.name != ".gitignore")
+    modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in files}
     stems = ("ca", "server", "peer", "client")
     keys = {f"{stem}-key.pem": 0o600 for stem in stems}
     assert modes == keys | {f"{stem}{end}": 0o644 for stem in stems for end in (".pem", ".csr")}
