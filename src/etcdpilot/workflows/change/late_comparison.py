@@ -64,12 +64,12 @@ def gives_up_no_write(plan: Plan, affected: AffectedMembers, copies: Sequence[Da
 
 
 def is_of_failed_voter(copy: DataCopy, plan: Plan, affected: AffectedMembers) -> bool:
-    """Tell whether this is the data of a voter that is down, and the quorum has all its writes.
+    """Tell whether this is sound data of a voter that is down, and the quorum has all its writes.
 
     A comparison of the voters does not read such data, so it can as well follow the renaming. The
     data of a learner that was removed because the voters differ does not count: with it, the next
     plan compares first, instead of filling another learner in vain.
     """
     down = [name for name in affected.removed if plan.start.state_of(name) not in WORKING]
-    is_contained = copy.fate is Relation.CONTAINS and not copy.missing_in
+    is_contained = copy.fate is Relation.CONTAINS and not (copy.missing_in or copy.is_damaged)
     return is_among(copy, down) and not copy.leader and is_contained
