@@ -78,4 +78,5 @@ def test_the_deleted_files_of_a_member_that_hangs_are_copied_before_it_is_replac
     code, said = run(cluster, "repair", "--yes")
     assert code == 0 and "keep a copy of the deleted files of etcd-2" in said, said
     (copy,) = cluster.directory.rglob("*-rescued")
-    assert RIGHT in (copy / "member/snap/db").read_bytes()
+    files = (copy / "member/snap/db", *copy.glob("member/wal/*.wal"))  # etcd commits in batches
+    assert any(RIGHT in file.read_bytes() for file in files)
