@@ -14,7 +14,7 @@ from typing import Any
 from etcdpilot.model.advice import mention
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.plans.plans import Plan, PlannedStep, RetentionCut
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.model.steps.steps import KeepCopy, Step, WriteFiles, with_each_file
 
@@ -197,7 +197,16 @@ def in_present_words(what: str, file: FileSpec | None) -> str:
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:
     """Return what must be equal in a saved and a new step: all but the wording of its reason."""
-    return (without_reason(planned.step), planned.relies_on, planned.leaves)
+    step = with_each_file(planned.step, with_stated_lifetime)
+    return (without_reason(step), planned.relies_on, planned.leaves)
+
+
+def with_stated_lifetime(file: FileSpec) -> FileSpec:
+    """Write the default lifetime of a certificate as a year, which stored plans may have for it."""
+    if not isinstance(file.content, LeafCertificate):
+        return file
+    spec = replace(file.content.spec, lifetime=file.content.spec.lifetime_under_other_ca)
+    return replace(file, content=replace(file.content, spec=spec))
 
 
 def without_reason(step: Step) -> tuple[object, ...]:
