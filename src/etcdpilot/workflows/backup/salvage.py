@@ -79,7 +79,6 @@ def salvage_to_file(order: SalvageOrder) -> SalvagedFile:
         order.path.stat()
         places = find_places(order.path, order.wal_dir)
         require_new(order.out, keys, order=order, places=places)
-        keep_out_of_git(order.out)
         with not_in_use(places), KeyList(keys) as listed, metering("the data") as meter:
             result = salvage(
                 places,
@@ -89,6 +88,7 @@ def salvage_to_file(order: SalvageOrder) -> SalvagedFile:
                 on_key=listed.add,
                 passes=meter.begin,
             )
+            keep_out_of_git(order.out)  # only now, so that bad input changes nothing
             is_kept = bool(order.keys or result.doubtful)
             if is_kept:
                 listed.keep()
