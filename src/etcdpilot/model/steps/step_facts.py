@@ -40,6 +40,7 @@ class Trait(Flag):
     SWITCHES_FAILOVER = auto()  # added to a plan according to its other steps
     ONCE_IS_ENOUGH = auto()  # an equal step later in the plan is left out
     HOUSEKEEPING = auto()  # only finishes what was interrupted, so `up` does it too
+    SWITCHES_TIMERS = auto()  # starts or stops the members' timers for snapshots
     RESHAPES = auto()  # part of a change of the members, or of their release
     PART_OF_RENEWAL = auto()  # may be due when only certificates expire
     PART_OF_ROTATION = auto()  # may be the rest of an interrupted phase of a CA rotation

@@ -13,7 +13,7 @@ class StartTimers(OfMembers, KeepsMembership):
     timer: str
     takes_first: bool = True  # a snapshot begins at once, and nothing waits for it
 
-    traits = Trait.HARMLESS | Trait.HOUSEKEEPING
+    traits = Trait.HARMLESS | Trait.HOUSEKEEPING | Trait.SWITCHES_TIMERS
     effects = NO_EFFECT
 
     def __str__(self) -> str:
@@ -27,7 +27,7 @@ class StopTimers(OfMembers, KeepsMembership):
     members: tuple[str, ...]
     timer: str
 
-    traits = Trait.HARMLESS | Trait.HOUSEKEEPING
+    traits = Trait.HARMLESS | Trait.HOUSEKEEPING | Trait.SWITCHES_TIMERS
     effects = NO_EFFECT
 
     def __str__(self) -> str:

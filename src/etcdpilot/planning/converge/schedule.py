@@ -11,7 +11,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.step_facts import FOR_TIMERS, hosts_changed_by
+from etcdpilot.model.steps.step_facts import FOR_TIMERS, Trait, hosts_changed_by
 from etcdpilot.model.steps.steps import FreeHosts, InstallBinaries, Step, WriteFiles
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import EnableAuthentication
@@ -73,7 +73,7 @@ def without_timer_steps(plan: Plan) -> tuple[Step, ...]:
     def is_for_timers(step: Step) -> bool:
         if isinstance(step, WriteFiles):
             return step.is_for_timers
-        return isinstance(step, StartTimers | StopTimers)
+        return Trait.SWITCHES_TIMERS in step.traits
 
     return tuple(each.step for each in plan.steps if not is_for_timers(each.step))
 
@@ -189,8 +189,9 @@ def other_backups(wanted: ClusterSpec) -> Remedy:
 
 def schedule_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advice]:
     """Warn if this plan leaves members without snapshots, or snapshots without their member."""
-    ends_them = any(isinstance(step, EnableAuthentication | StopTimers) for step in steps)
-    if ends_them and (missing := missing_snapshots(inputs, steps)):
+    enables_auth = any(isinstance(step, EnableAuthentication) for step in steps)
+    stops_timers = any(isinstance(step, StopTimers) for step in steps)
+    if (enables_auth or stops_timers) and (missing := missing_snapshots(inputs, steps)):
         yield Remedy(missing.what, missing.command)
     if losing := losing_root(inputs):
         yield (
