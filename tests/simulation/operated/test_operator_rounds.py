@@ -201,8 +201,8 @@ def test_a_new_resource_without_its_state_claims_no_outage(owner, monkeypatch):
     in_pods.lose_state(owner)
     for _ in range(2):
         status = after(owner, "restart")
-        assert (status["phase"], owner.conditions["Available"]) == ("StateLost", "Unknown")
-        assert "workingVoters" not in status and owner.conditions["BackupReady"] == "Unknown"
+        assert (status["phase"], owner.conditions["Available"]) == ("StateLost", "True")
+        assert status["workingVoters"] == 3 and owner.conditions["BackupReady"] == "Unknown"
         status.clear()
 
 
