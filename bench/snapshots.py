@@ -21,7 +21,7 @@ from etcdpilot.etcd.transport.channels import Tls
 from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries
 from lab.support.local.snapshot_lab import fill_in_bulk
 
-SAVE = Budget(1 / 0.9, "the same stream; checks run beside it")
+SAVE = Budget(1.3, "the same stream through Python, and its checks")
 VERIFY = Budget(1.4, "the same pages, plus a SHA-256")
 MEMORY = Budget(
     150, "Python and buffers, never the snapshot", "memory"

@@ -34,7 +34,6 @@ FILES = (
     "etcdpilot/libs/saved_text.py",
     "etcdpilot/libs/request_log.py",
     "etcdpilot/libs/values.py",
-    "etcdpilot/libs/varint.py",
     "etcdpilot/model/__init__.py",
     "etcdpilot/model/addresses.py",
     "etcdpilot/model/advice.py",
@@ -47,8 +46,13 @@ FILES = (
     "etcdpilot/model/selection.py",
     "etcdpilot/model/sentences.py",
     "etcdpilot/model/unreachable.py",
-    "etcdpilot/model/etcd/v2_api.py",
     "etcdpilot/model/etcd/versions.py",
+)
+# The client speaks only gRPC.
+WITHOUT = (
+    "etcdpilot/etcd/http_session.py",
+    "etcdpilot/etcd/transport/outbound.py",
+    "etcdpilot/etcd/v2/*",
 )
 NEEDS = ("grpcio", "protobuf")
 SUMMARY = (
@@ -67,7 +71,8 @@ The Python client of etcdpilot, without the tool.
 
 
 def belongs_to_client(path: str) -> bool:
-    return any(fnmatch(path, pattern) for pattern in FILES)
+    is_listed = any(fnmatch(path, pattern) for pattern in FILES)
+    return is_listed and not any(fnmatch(path, pattern) for pattern in WITHOUT)
 
 
 def main(folder: Path) -> None:

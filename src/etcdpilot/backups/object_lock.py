@@ -4,8 +4,6 @@ S3 accepts the deletion of a locked file: it hides the file behind a delete mark
 then be missing from `backup list` during the very time for which it was locked.
 """
 
-import http.client
-import urllib.request
 from datetime import UTC, datetime
 
 from etcdpilot.etcd.transport.outbound import open_url, outbound_context
@@ -20,12 +18,8 @@ def lock_of(signed_url: str, authorities: bytes | None, now: datetime) -> str:
     context = outbound_context()
     if authorities:
         context.load_verify_locations(cadata=authorities.decode())
-    request = urllib.request.Request(signed_url, method="HEAD")
-    try:
-        with open_url(request, SECONDS, context=context) as answer:
-            headers = answer.headers
-    except http.client.HTTPException as error:
-        raise OSError(f"the answer is incomplete: {error}") from None
+    with open_url(signed_url, SECONDS, method="HEAD", context=context) as answer:
+        headers = answer.successful().headers
     if headers.get("x-amz-object-lock-legal-hold", "").upper() == "ON":
         return "locked by a legal hold"
     named = headers.get("x-amz-object-lock-retain-until-date")

@@ -1,7 +1,7 @@
 """Requests to what etcd serves over HTTP/1.1: its metrics, its gateway and its v2 API.
 
-Python's `http.client` needs threads, takes long to import, and cannot verify another name than the
-one that it connects to, which tunnels need.
+It uses h11, which speaks HTTP for httpx2, on the connections of `dialer.py`. Importing all of
+httpx2 would make `doctor` a sixth slower, and members need no proxy, redirect or pool.
 """
 
 from __future__ import annotations
@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import re
 import ssl
-from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
 from weakref import WeakKeyDictionary
+
+lazy import h11
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport import dialer
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 MADE_FROM: WeakKeyDictionary[ssl.SSLContext, TlsCredentials] = WeakKeyDictionary()
 LARGEST = 8 * 2**20
 FIXED_PATH = re.compile(r"/v3/[a-z/]+|/(v2/)?(keys|members|stats|metrics|version|health|readyz)")
-STATUS = re.compile(r"HTTP/(\S+) (\d{3})\b")
+PIECE = 2**16
 
 
 class NotHttp(ValueError):
@@ -52,7 +53,7 @@ class HttpSession:
     """One request after the other, on one connection for as long as the server keeps it open."""
 
     def __init__(self, endpoint: Endpoint, context: ssl.SSLContext | None) -> None:
-        self.headers: list[str] = []  # further lines for every request
+        self.headers: dict[str, str] = {}  # for every request
         self.endpoint, self._context = endpoint, context
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
@@ -81,20 +82,23 @@ class HttpSession:
         self, method: str, path: str, body: str, kind: str, first: int | None
     ) -> HttpResponse:
         reader, writer = self._streams = self._streams or await self._connect()
+        headers = {"Host": self.endpoint.address, "Accept": "*/*", **self.headers}
         content = body.encode()
-        lines = [f"{method} {path} HTTP/1.1", f"Host: {self.endpoint.address}", "Accept: */*"]
-        lines += self.headers
-        lines += [f"Content-Type: {kind}", f"Content-Length: {len(content)}"] if body else []
-        is_reusable = False
+        if content:
+            headers |= {"Content-Type": kind, "Content-Length": str(len(content))}
+        protocol = h11.Connection(h11.CLIENT)
         try:
-            writer.write("\r\n".join((*lines, "", "")).encode() + content)
-            answer, is_reusable = await read_answer(reader, first)
-        except (asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
+            head = h11.Request(method=method, target=path, headers=list(headers.items()))
+            events = (head, h11.Data(content), h11.EndOfMessage())
+            writer.write(b"".join(protocol.send(event) or b"" for event in events))
+            return await read_answer(protocol, reader, first)
+        except h11.RemoteProtocolError as error:
             raise NotHttp from error
+        except h11.LocalProtocolError:  # its text would quote a key
+            raise ValueError("the request is not valid HTTP") from None
         finally:
-            if not is_reusable:
+            if protocol.their_state is not h11.DONE:
                 self.close()
-        return answer
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         to = self.endpoint
@@ -105,7 +109,6 @@ class HttpSession:
             to.port,
             ssl=context_at(to, self._context) if to.secure else None,
             server_hostname=(to.name or to.host) if to.secure else None,
-            limit=LARGEST,
             for_http=True,
         )
 
@@ -142,57 +145,28 @@ async def get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> 
         return await session.request("GET", path)
 
 
-async def read_answer(reader: asyncio.StreamReader, first: int | None) -> tuple[HttpResponse, bool]:
-    """Also whether another request may follow on this connection."""
-    head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-    seen, status = datetime.now(UTC), STATUS.match(head)
-    if status is None:
+async def read_answer(
+    protocol: h11.Connection, reader: asyncio.StreamReader, first: int | None
+) -> HttpResponse:
+    head = await next_event(protocol, reader)
+    if not isinstance(head, h11.Response):
         raise NotHttp
-    lines = (line.partition(":") for line in head.splitlines())
-    fields = {name.lower(): value.strip() for name, _, value in lines}
-    body, is_delimited = await read_body(reader, fields, first or LARGEST)
+    seen, body, most = datetime.now(UTC), bytearray(), first or LARGEST
+    while len(body) < most and isinstance(piece := await next_event(protocol, reader), h11.Data):
+        body += piece.data
     if first is None and len(body) >= LARGEST:
         raise ValueError("its answer is very long")
-    answer = HttpResponse(
-        int(status[2]),
-        body.decode(errors="replace"),
-        fields.get("date", ""),
+    fields = dict(head.headers)
+    return HttpResponse(
+        head.status_code,
+        body[:most].decode(errors="replace"),
+        fields.get(b"date", b"").decode("latin-1"),
         seen,
-        fields.get("x-etcd-cluster-id", ""),
+        fields.get(b"x-etcd-cluster-id", b"").decode("latin-1"),
     )
-    return answer, is_delimited and status[1] == "1.1" and fields.get("connection") != "close"
 
 
-async def read_body(
-    reader: asyncio.StreamReader, fields: Mapping[str, str], most: int
-) -> tuple[bytes, bool]:
-    """Up to `most` bytes, and whether the body has ended while the connection has not."""
-    if fields.get("transfer-encoding") == "chunked":
-        return await read_chunks(reader, most)
-    if fields.get("content-length", "").isdecimal():
-        length = int(fields["content-length"])
-        return await reader.readexactly(min(length, most)), length <= most
-    try:
-        return await reader.readexactly(most), False
-    except asyncio.IncompleteReadError as end:
-        return end.partial, False
-
-
-async def read_chunks(reader: asyncio.StreamReader, most: int) -> tuple[bytes, bool]:
-    body = bytearray()
-    while size := chunk_size(await reader.readuntil(b"\r\n")):
-        body += await reader.readexactly(min(size, most - len(body)))
-        if len(body) == most:
-            return bytes(body), False
-        await reader.readexactly(2)
-    for _ in range(100):  # the gateway sends trailers
-        if await reader.readuntil(b"\r\n") == b"\r\n":
-            return bytes(body), True
-    return bytes(body), False
-
-
-def chunk_size(line: bytes) -> int:
-    digits = re.match(rb"[0-9a-fA-F]{1,16}", line)
-    if digits is None:
-        raise NotHttp
-    return int(digits[0], 16)
+async def next_event(protocol: h11.Connection, reader: asyncio.StreamReader) -> object:
+    while (event := protocol.next_event()) is h11.NEED_DATA:
+        protocol.receive_data(await reader.read(PIECE))
+    return event

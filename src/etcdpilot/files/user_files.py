@@ -160,7 +160,7 @@ def read_secret(source: Source) -> bytes:
     """A password or passphrase in UTF-8, without its line end. Random bytes stay as they are."""
     saved = read_bytes(source, SECRET)
     try:
-        return decoded(saved).rstrip("\r\n").encode()
+        return secret_text(saved).encode()
     except NotText:
         return saved.rstrip(b"\r\n")
 
@@ -169,9 +169,18 @@ def read_password(source: Source) -> str:
     """etcd takes only text as a password."""
     saved = read_bytes(source, SECRET)
     try:
-        return decoded(saved).rstrip("\r\n")
+        return secret_text(saved)
     except NotText as error:
         raise NotATextFile(name_of(source), error) from None
+
+
+def secret_text(saved: bytes) -> str:
+    """One of 128 random secrets has a zero in its first two bytes, as UTF-16 has. Backups are
+    encrypted with such bytes as they are, so only two characters of Latin-1 prove UTF-16 here."""
+    text, (mark, encoding) = decoded(saved), encoding_of(saved)
+    if encoding != "utf-8" and not mark and not re.match("[\x01-\xff]{2}", text):
+        raise binary()
+    return text.rstrip("\r\n")
 
 
 def parse_json(text: str, kind: InputKind) -> Any:

@@ -7,8 +7,6 @@ from importlib.util import find_spec
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.model.errors import MissingExtra
 
-LIBRARIES = ("httpx2", "wsproto")
-
 
 def open_api(kubeconfig: str = "", context: str = "") -> KubeApi:
     """It is shared, and needs no closing. Nothing is sent yet. SpecError for a wrong kubeconfig."""
@@ -17,7 +15,7 @@ def open_api(kubeconfig: str = "", context: str = "") -> KubeApi:
 
 @lru_cache(maxsize=32)
 def api_for(kubeconfig: str, context: str, *_environment: str | None) -> KubeApi:
-    if not all(map(find_spec, LIBRARIES)):
+    if not find_spec("wsproto"):
         raise MissingExtra("The packages for Kubernetes are not installed.", "kubernetes")
     from etcdpilot.kube.kubeconfig import find_access
 

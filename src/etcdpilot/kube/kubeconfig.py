@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-import ipaddress
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import field
@@ -18,6 +17,7 @@ import yaml
 from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
 from etcdpilot.files.pem_files import clean_pem, read_pem
 from etcdpilot.files.user_files import read_text
+from etcdpilot.libs.proxies import proxy_url
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import KUBECONFIG, SECRET
@@ -307,18 +307,5 @@ def proxy_for(server: str, environment: Mapping[str, str]) -> str:
     def variable(name: str) -> str:
         return environment.get(name.upper()) or environment.get(name, "")
 
-    parts = urlsplit(server)
-    proxy, host = variable(f"{parts.scheme}_proxy"), parts.hostname or ""
-    port = parts.port or (443 if parts.scheme == "https" else 80)
-    exceptions = ["localhost", "127.0.0.0/8", "::1", *variable("no_proxy").lower().split(",")]
-    if not proxy or any(covers(x.strip().removesuffix(f":{port}"), host) for x in exceptions):
-        return ""
-    return proxy if "://" in proxy else f"http://{proxy}"
-
-
-def covers(exception: str, host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host) in ipaddress.ip_network(exception.strip("[]"), False)
-    except ValueError:
-        domain = exception.lstrip("*.")
-        return exception in ("*", host) or (bool(domain) and host.endswith(f".{domain}"))
+    exceptions = ["localhost", "127.0.0.0/8", "::1", *variable("no_proxy").split(",")]
+    return proxy_url(server, variable(f"{urlsplit(server).scheme}_proxy"), exceptions)

@@ -1,20 +1,13 @@
 """Turns the bytes of a text file into text, whichever editor has saved it, and back."""
 
-import codecs
+import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
 LINE_END = re.compile(r"\r\n|\r|\n")
 LINE = re.compile(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+")
-# The mark of UTF-32 begins with that of UTF-16.
-MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
+MARK = "\ufeff"
 OTHER_FORMATS = {
     b"\x1f\x8b": ("compressed with gzip", "Unpack it with gunzip."),
     b"\xfd7zXZ\0": ("compressed with xz", "Unpack it with unxz."),
@@ -39,17 +32,21 @@ class NotText(ValueError):
 def encoding_of(head: bytes) -> tuple[bytes, str]:
     """The byte-order mark and the encoding of a file that begins with `head`. NotText if it is in
     another known format."""
-    for mark, encoding in MARKS:
-        if head.startswith(mark):
-            return mark, encoding
     for magic, (what, cure) in OTHER_FORMATS.items():
         if head.startswith(magic):
             raise NotText(f"It is {what}.", cure)
-    if re.match(rb"(?:[^\0]\0){2}", head):
-        return b"", "utf-16-le"
-    if re.match(rb"(?:\0[^\0]){2}", head):
-        return b"", "utf-16-be"
-    return b"", "utf-8"
+    # It goes by the mark, or else by the zeros of the first character. So unlike a detector that
+    # uses statistics, it never takes UTF-8 text for something else, however short that is.
+    match json.detect_encoding(head):
+        case "utf-8-sig":
+            return MARK.encode(), "utf-8"
+        case "utf-16" | "utf-32" as family:
+            order = "le" if head.startswith(MARK.encode(f"{family}-le")) else "be"
+            return MARK.encode(f"{family}-{order}"), f"{family}-{order}"
+        case "utf-16-le" | "utf-16-be" as encoding:
+            return b"", encoding
+        case _:  # also UTF-32 without a mark: a truncated log and a database begin with zeros
+            return b"", "utf-8"
 
 
 def text_of(saved: bytes) -> str:
@@ -64,7 +61,7 @@ def decoded(saved: bytes) -> str:
     try:
         text = content.decode(encoding)
     except UnicodeDecodeError as error:
-        if encoding == "utf-8" and b"\0" in content:
+        if b"\0" in content and (encoding == "utf-8" or not mark):
             raise binary() from None
         line = content[: error.start].decode(encoding).count("\n") + 1
         raise wrongly_encoded(line, encoding) from None

@@ -111,9 +111,19 @@ def test_every_saved_form_is_the_same_password(form, tmp_path):
     assert user_files.read_secret(tmp_path / "a") == "pass wört".encode()
 
 
-def test_a_passphrase_of_random_bytes_stays_as_it_is(tmp_path):
-    (tmp_path / "a").write_bytes(b"\x81\r\xff\x00\x01\n")
-    assert user_files.read_secret(tmp_path / "a") == b"\x81\r\xff\x00\x01"
+@pytest.mark.parametrize(
+    "secret", [b"\x81\r\xff\0\1", b"\x81\0\x91\x42\1", b"\0\x81\x42\x91\1", b"a\0"]
+)
+@pytest.mark.parametrize("end", [b"", b"\n"])
+def test_a_passphrase_of_random_bytes_stays_as_it_is(tmp_path, secret, end):
+    (tmp_path / "a").write_bytes(secret + end)
+    assert user_files.read_secret(tmp_path / "a") == secret
+
+
+@pytest.mark.parametrize("password", ["a", "é", "ab", "密码", "пароль", "+ADw-", "~{ab~}"])
+def test_short_utf_8_is_never_taken_for_another_encoding(tmp_path, password):
+    (tmp_path / "a").write_bytes(password.encode())
+    assert user_files.read_password(tmp_path / "a") == password
 
 
 def lines_of(saved, kind=EXPORT_LINE):

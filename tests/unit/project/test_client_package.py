@@ -17,7 +17,7 @@ for name in etcdpilot.__all__:
     getattr(etcdpilot, name)
 for module in pkgutil.walk_packages(etcdpilot.__path__, "etcdpilot."):
     importlib.import_module(module.name)
-print([name for name in ("click", "pydantic", "cryptography", "asyncssh") if name in sys.modules])
+print([name for name in ("click", "pydantic", "cryptography", "asyncssh", "httpx2", "h11") if name in sys.modules])
 """
 
 

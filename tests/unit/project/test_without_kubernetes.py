@@ -9,7 +9,7 @@ from pathlib import Path
 
 PROGRAM = """
 import contextlib, importlib, io, json, pkgutil, sys
-sys.modules.update(dict.fromkeys(("httpx2", "httpcore2", "wsproto", "socksio")))
+sys.modules["wsproto"] = None
 import etcdpilot
 from etcdpilot.cli.main import run_command
 
@@ -51,7 +51,7 @@ def test_only_what_talks_to_kubernetes_needs_the_extra_and_says_so(tmp_path: Pat
     )
     assert done.returncode == 0, done.stderr
     results, failed = json.loads(done.stdout)
-    assert failed == [f"etcdpilot.kube.{each}" for each in ("channels", "transport")]
+    assert failed == ["etcdpilot.kube.channels"]
     for line in WORKING:
         assert results[line][0] == 0, results[line]
     for line in NEEDING:

@@ -9,7 +9,6 @@ from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from time import time
 from unittest.mock import Mock
-from urllib.request import Request
 from zipfile import ZipFile
 
 import pytest
@@ -221,9 +220,9 @@ def test_no_error_repeats_a_secret_of_a_redirect(server, tmp_path, start):
 
 
 def test_a_redirect_to_http_is_refused_without_its_signature():
-    request, signed = Request("https://127.0.0.1/"), "http://127.0.0.1/?signature=hunter2"
-    with pytest.raises(OSError, match="from https to http>"):
-        downloads.Opener(request.full_url).redirect_request(request, None, 302, "", {}, signed)
+    address, signed = "https://127.0.0.1/", "http://127.0.0.1/?signature=hunter2"
+    with pytest.raises(OSError, match=r"from https to http$"):
+        downloads.Opener(address).follow(address, signed)
 
 
 @pytest.mark.parametrize("login", ["//bob:x@hunter2#x", "//bob:[hunter2]", "/bob:hunter2"])

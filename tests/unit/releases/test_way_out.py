@@ -32,10 +32,14 @@ WITH_MODULES = b"\x7fELF dep\tgo.etcd.io/etcd/api/v3\tv3.6.16\th1:"
 OF_A_DISTRIBUTION = b"\x7fELF 3.0.03.6.16unknown"
 
 
-def test_no_module_takes_the_tls_settings_of_urllib():
-    own_way = re.compile(r"urlopen\(|build_opener\(|create_default_context\((?!ssl.Purpose.CLIENT)")
+def test_all_http_goes_through_httpx2_with_our_tls_settings():
+    other_way = re.compile(
+        r"urllib\.(request|error)|^ *(lazy )?(import|from) http\.client"
+        r"|create_default_context\((?!ssl.Purpose.CLIENT)",
+        re.MULTILINE,
+    )
     files = (ROOT / "src").rglob("*.py")
-    assert [each.name for each in files if own_way.search(each.read_text())] == ["outbound.py"]
+    assert not [each.name for each in files if other_way.search(each.read_text())]
 
 
 def test_certificates_are_verified_but_not_by_the_strict_rules_of_newer_pythons():

@@ -93,8 +93,8 @@ class MemoryConnection:
             raise NotSimulated(method.name)
         return call
 
-    def raw_stream(self, method, request, metadata):
-        return SnapshotCall(lambda: self.answer(method, pb.SnapshotRequest(), metadata))
+    def thread_stream(self, method, request, metadata):
+        return SnapshotCall(lambda: self.answer(method, request, metadata))
 
     async def close(self):
         pass
@@ -136,7 +136,7 @@ class SnapshotCall:
         self.ask = ask
 
     def __iter__(self):
-        yield self.ask().SerializeToString()
+        yield self.ask()
 
     def cancel(self):
         pass

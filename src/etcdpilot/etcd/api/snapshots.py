@@ -12,14 +12,13 @@ from collections.abc import AsyncIterator
 
 import grpc
 
+from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import Failure, SnapshotBroken
 from etcdpilot.etcd.transport.calls import Calls, failure_of
 from etcdpilot.etcd.transport.connections import Connection
 from etcdpilot.etcd.transport.failures import FailureMeaning, TryFailed, classify_failure, error_of
 from etcdpilot.etcd.transport.fast_stream import FastStream, StreamPiece
-from etcdpilot.etcd.transport.http2_stream import StreamLost
 from etcdpilot.etcd.transport.methods import SNAPSHOT
-from etcdpilot.etcd.transport.snapshot_part import NotAnAnswer
 
 # How long to wait for data. A member sends nothing while it prepares the snapshot.
 SILENCE_SECONDS = 60.0
@@ -71,7 +70,8 @@ class SnapshotStream:
         while True:
             connection = self._calls.current
             try:
-                stream = FastStream(await self._calls.raw_stream(connection, SNAPSHOT, b""))
+                call = await self._calls.thread_stream(connection, SNAPSHOT, pb.SnapshotRequest())
+                stream = FastStream(call)
                 return connection, stream, await self._first(connection, stream)
             except TryFailed as failed:
                 failures.append(failed.failure)
@@ -112,10 +112,6 @@ class SnapshotStream:
                 return await stream.next()
         except grpc.RpcError as error:
             raise TryFailed(failure_of(connection, error)) from None
-        except StreamLost as error:
-            raise TryFailed(Failure(str(connection.endpoint), "UNAVAILABLE", str(error))) from None
-        except NotAnAnswer as error:
-            raise TryFailed(Failure(str(connection.endpoint), "DATA_LOSS", str(error))) from None
         except TimeoutError:
             text = f"no data was received for {SILENCE_SECONDS:.0f} s"
             raise TryFailed(Failure(str(connection.endpoint), "DEADLINE_EXCEEDED", text)) from None

@@ -418,12 +418,12 @@ class Calls:
         finally:
             stream.cancel()
 
-    async def raw_stream[Request: Message, Answer: Message](
-        self, connection: Connection, method: RpcMethod[Request, Answer], request: bytes
+    async def thread_stream[Request: Message, Answer: Message](
+        self, connection: Connection, method: RpcMethod[Request, Answer], request: Request
     ) -> Any:
-        """Open a stream that a thread reads: an iterator over the answers as bytes."""
+        """Open a stream that a thread reads: an iterator over the answers."""
         await self._connect_for_stream(connection, method)
-        return connection.raw_stream(method, request, await self.metadata(method, self.timeout))
+        return connection.thread_stream(method, request, await self.metadata(method, self.timeout))
 
     async def _connect_for_stream[Request: Message, Answer: Message](
         self, connection: Connection, method: RpcMethod[Request, Answer]

@@ -43,6 +43,11 @@ SETTINGS: tuple[tuple[str, int], ...] = (
     # Only calls.py decides whether a call is repeated.
     ("grpc.enable_retries", 0),
 )
+# For a snapshot, which etcd sends in answers of 32 KiB.
+THREAD_SETTINGS: tuple[tuple[str, int], ...] = (
+    # The thread that reads also receives. By default, another one wakes it for each answer.
+    ("SingleThreadedUnaryStream", 1),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,12 +140,13 @@ def open_channel(endpoint: Endpoint, tls: Tls | None, relay: str = "") -> grpc.a
 def open_plain_channel(endpoint: Endpoint, tls: Tls | None, relay: str = "") -> grpc.Channel:
     """A channel without asyncio, for a thread that waits for its answers."""
     if relay:
-        return grpc.insecure_channel(f"unix:{relay}", options=_relay_settings(endpoint, tls))
-    endpoint = dialer.near(endpoint)
+        options = (*_relay_settings(endpoint, tls), *THREAD_SETTINGS)
+        return grpc.insecure_channel(f"unix:{relay}", options=options)
+    endpoint, options = dialer.near(endpoint), (*settings(), *THREAD_SETTINGS)
     if not endpoint.secure:
-        return grpc.insecure_channel(endpoint.address, options=settings())
+        return grpc.insecure_channel(endpoint.address, options=options)
     credentials, name = _credentials(endpoint, tls or Tls())
-    return grpc.secure_channel(endpoint.address, credentials, options=(*settings(), *name))
+    return grpc.secure_channel(endpoint.address, credentials, options=(*options, *name))
 
 
 def _relay_settings(endpoint: Endpoint, tls: Tls | None) -> tuple[tuple[str, int | str], ...]:

@@ -22,7 +22,6 @@ from etcdpilot.etcd.transport.methods import CallKind, RpcMethod
 from etcdpilot.etcd.transport.tls_context import shared_context
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.transport.http2_stream import Http2Stream, RawStream
     from etcdpilot.etcd.transport.tls_relay import TlsRelay
 
 Metadata = tuple[tuple[str, str], ...]
@@ -163,22 +162,16 @@ class Connection:
         self._tls = renewed
         self._use(open_channel(self.endpoint, renewed))
 
-    def raw_stream[Request: Message, Answer: Message](
-        self, method: RpcMethod[Request, Answer], request: bytes, metadata: Metadata
-    ) -> RawStream:
-        """A call whose answers are read by a thread, as bytes. It has its own connection."""
-        from etcdpilot.etcd.transport.http2_stream import Http2Stream, RawStream
-
-        def through_grpc() -> Any:
-            channel = open_plain_channel(self.endpoint, self._tls, self._relay)
-            self._thread_channels.append(channel)
-            stub: Any = channel.unary_stream(method.path, None, None)  # None: send and return bytes
-            return stub(request, metadata=metadata)
-
-        def directly() -> Http2Stream:
-            return Http2Stream(self.endpoint, self._tls, method.path, request, metadata)
-
-        return RawStream(directly, through_grpc)
+    def thread_stream[Request: Message, Answer: Message](
+        self, method: RpcMethod[Request, Answer], request: Request, metadata: Metadata
+    ) -> Any:
+        """Start a call whose answers are read by a thread. It has its own connection."""
+        channel = open_plain_channel(self.endpoint, self._tls, self._relay)
+        self._thread_channels.append(channel)
+        stub = channel.unary_stream(
+            method.path, method.request.SerializeToString, method.answer.FromString
+        )
+        return stub(request, metadata=metadata)
 
     async def close(self) -> None:
         if self._relay_trial is not None:

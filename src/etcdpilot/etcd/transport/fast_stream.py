@@ -17,8 +17,7 @@ from typing import Any
 
 import grpc
 
-from etcdpilot.etcd.transport.http2_stream import StreamLost
-from etcdpilot.etcd.transport.snapshot_part import NotAnAnswer, SnapshotPart
+from etcdpilot.etcd import etcd_pb2 as pb
 
 PIECE_BYTES = 768 * 1024
 PIECES_WAITING = 3
@@ -38,8 +37,7 @@ class StreamPiece:
 
 
 class FastStream:
-    """`await stream.next()` until a piece has `ended`. Raises grpc.RpcError, StreamLost or
-    NotAnAnswer.
+    """`await stream.next()` until a piece has `ended`. Raises grpc.RpcError.
 
     `cancel` may be called from any thread.
     """
@@ -69,17 +67,17 @@ class FastStream:
         try:
             remaining, version = self._pass_on_all(self._call)
             self._pass_on(StreamPiece(b"", remaining, version, ended=True))
-        except (grpc.RpcError, StreamLost, NotAnAnswer) as error:
+        except grpc.RpcError as error:
             self._pass_on(error)
 
-    def _pass_on_all(self, messages: Iterable[bytes]) -> tuple[int, str]:
-        gathered: list[memoryview] = []
+    def _pass_on_all(self, parts: Iterable[pb.SnapshotResponse]) -> tuple[int, str]:
+        gathered: list[bytes] = []
         size, remaining, version, last = 0, 0, "", time.monotonic()
-        for message in messages:
-            part = SnapshotPart.read(message)
-            gathered.append(part.blob)
-            size += len(part.blob)
-            remaining = part.remaining
+        for part in parts:
+            blob = part.blob  # each access makes a copy
+            gathered.append(blob)
+            size += len(blob)
+            remaining = part.remaining_bytes
             version = part.version or version
             if size >= PIECE_BYTES or time.monotonic() - last > LINGER_SECONDS:
                 self._pass_on(StreamPiece(b"".join(gathered), remaining, version))

@@ -9,8 +9,6 @@ import asyncio
 import json
 import secrets
 import ssl
-import urllib.error
-import urllib.request
 from dataclasses import dataclass
 from typing import Any
 
@@ -24,6 +22,8 @@ from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.sentences import quoted
 
 SECONDS = 10.0
+LARGEST = 2**20  # bytes of an answer that are read
+SUCCESS = range(200, 300)
 ENABLE_V2 = Remedy(
     "This kind of token can only be created in etcd 3.5 or older, with --enable-v2. The newer kind can be "
     "created in any running etcd, and etcdpilot can use it for all releases:",
@@ -128,21 +128,28 @@ async def registered_v2(url: str, cacert: str | None = None) -> Registered:
 
 async def node(url: str, token: str, cacert: str | None) -> dict[str, Any]:
     try:
-        answer = json.loads(await asyncio.to_thread(fetch, url, cacert))
-        return dict(answer["node"])
-    except urllib.error.HTTPError as error:
-        if error.code == 404 and b"100" in error.read(300):
-            raise no_token(token, "it is not in the discovery service") from error
-        if error.code >= 500:
-            raise OSError(f"{url} answered {error.code}") from error
-        raise no_service(url, f"it answered {error.code}") from error
+        status, body = await asyncio.to_thread(fetch, url, "GET", b"", cacert)
+        if status in SUCCESS:
+            return dict(json.loads(body)["node"])
+    except OSError:
+        raise  # also the errors of certificates, which are ValueErrors too
     except (ValueError, KeyError, TypeError) as error:
         raise no_service(url, "this is not a discovery service") from error
+    if status == 404 and b"100" in body[:300]:
+        raise no_token(token, "it is not in the discovery service")
+    if status >= 500:
+        raise OSError(f"{url} answered {status}")
+    raise no_service(url, f"it answered {status}")
 
 
-def fetch(url: str, cacert: str | None) -> bytes:
-    with open_url(urllib.request.Request(url), SECONDS, context=trusting(url, cacert)) as answer:
-        return bytes(answer.read(1 << 20))
+def fetch(url: str, method: str, form: bytes, cacert: str | None) -> tuple[int, bytes]:
+    """Return the status and the body of the answer."""
+    headers = {"Content-Type": "application/x-www-form-urlencoded"} if form else {}
+    context = trusting(url, cacert)
+    with open_url(
+        url, SECONDS, method=method, headers=headers, body=form, context=context
+    ) as answer:
+        return answer.status, answer.beginning(LARGEST)
 
 
 def read_size(text: str, token: str) -> int:
@@ -183,24 +190,23 @@ def full(token: str, there: Registered) -> Refused:
     )
 
 
-def ask(url: str, method: str, body: bytes, cacert: str | None) -> str:
-    request = urllib.request.Request(url, data=body or None, method=method)
+def ask(url: str, method: str, form: bytes, cacert: str | None) -> str:
+    remedy = Remedy("Check the service, or run your own:", Command("discovery serve"))
     try:
-        with open_url(request, SECONDS, context=trusting(url, cacert)) as answer:
-            return str(answer.read(4096).decode())
+        status, body = fetch(url, method, form, cacert)
+        if status in SUCCESS:
+            return body[:4096].decode()
     except (OSError, ValueError) as error:
-        reason = (
-            error.read(300).decode(errors="replace")
-            if isinstance(error, urllib.error.HTTPError)
-            else str(error)
-        )
-        raise ClusterFailed(
-            "The discovery service did not create a token.",
-            why=f"{url} answered: {' '.join(reason.split())}",
-            remedy=ENABLE_V2
-            if "/v2/keys" in url and isinstance(error, urllib.error.HTTPError) and error.code == 404
-            else Remedy("Check the service, or run your own:", Command("discovery serve")),
-        ) from error
+        reason = str(error)
+    else:
+        reason = body[:300].decode(errors="replace")
+        if "/v2/keys" in url and status == 404:
+            remedy = ENABLE_V2
+    raise ClusterFailed(
+        "The discovery service did not create a token.",
+        why=f"{url} answered: {' '.join(reason.split())}",
+        remedy=remedy,
+    )
 
 
 def trusting(url: str, cacert: str | None) -> ssl.SSLContext | None:

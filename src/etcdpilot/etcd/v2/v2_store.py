@@ -34,7 +34,7 @@ class V2Client:
     def __init__(self, session: HttpSession, login: str = "") -> None:
         self._session = session
         if login:
-            session.headers = [f"Authorization: Basic {base64.b64encode(login.encode()).decode()}"]
+            session.headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
 
     async def tree(self, key: str) -> tuple[V2Node, ...]:
         """The node and all below it, except hidden ones. Empty if it does not exist."""

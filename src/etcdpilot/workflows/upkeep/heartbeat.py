@@ -1,16 +1,11 @@
 """Tells a dead man's switch that the timer works. Its URL is a secret: no error repeats it."""
 
 import asyncio
-import http.client
 import re
-import urllib.error
-import urllib.request
-from base64 import b64encode
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
+from urllib.parse import urlsplit
 
-from etcdpilot import __version__
-from etcdpilot.etcd.transport.outbound import open_url
+from etcdpilot.etcd.transport.outbound import ErrorStatus, open_url
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
@@ -30,7 +25,7 @@ async def send_heartbeat(file: str) -> None:
         await asyncio.sleep(pause)
         try:
             return await asyncio.to_thread(request_url, url)
-        except (OSError, ValueError, http.client.HTTPException) as error:
+        except (OSError, ValueError) as error:
             why = reason_of(error)
     raise SpecError("The heartbeat URL could not be requested.", why=why)
 
@@ -58,15 +53,8 @@ def is_url(text: str) -> bool:
 
 def request_url(url: str) -> None:
     """Send a GET. A user and a password in the URL become basic authentication."""
-    parts = urlsplit(url)
-    login, _, host = parts.netloc.rpartition("@")
-    headers = {"User-Agent": f"etcdpilot/{__version__}"}
-    request = urllib.request.Request(parts._replace(netloc=host).geturl(), headers=headers)
-    if login:
-        pair = unquote(f"{parts.username}:{parts.password or ''}").encode()
-        request.add_unredirected_header("Authorization", f"Basic {b64encode(pair).decode()}")
-    with open_url(request, SECONDS) as answer:
-        body = answer.read(BODY)
+    with open_url(url, SECONDS) as answer:
+        body = answer.successful().beginning(BODY)
     if ignored := IGNORED.match(body):
         reason = "does not know this check" if ignored[1] else "has not recorded it"
         raise SpecError("The heartbeat was ignored.", why=f"The service {reason}.")
@@ -74,12 +62,10 @@ def request_url(url: str) -> None:
 
 def reason_of(error: Exception) -> str:
     """Describe it without what the server has sent, which may repeat the URL."""
-    if isinstance(error, urllib.error.HTTPError):
-        error.close()
-        return f"The server answered with HTTP status {error.code}."
-    cause = error.reason if isinstance(error, urllib.error.URLError) else error
-    if isinstance(cause, TimeoutError):
+    if isinstance(error, ErrorStatus):
+        return f"The server answered with HTTP status {error.status}."
+    if isinstance(error, TimeoutError):
         return f"The server did not answer within {SECONDS} s."
-    if isinstance(cause, OSError) and cause.strerror:
-        return f"{cause.strerror}."
+    if isinstance(error, OSError) and error.strerror:
+        return f"{error.strerror}."
     return "The server or the proxy gave no valid answer."

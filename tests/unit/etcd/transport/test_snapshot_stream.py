@@ -9,14 +9,14 @@ from contextlib import aclosing
 from types import SimpleNamespace
 from typing import Any
 
+import grpc
 import pytest
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.snapshots import SnapshotStream
 from etcdpilot.etcd.transport.fast_stream import PIECE_BYTES, PIECES_WAITING
-from etcdpilot.etcd.transport.http2_stream import StreamLost
 
-PART = pb.SnapshotResponse(remaining_bytes=1 << 30, blob=bytes(PIECE_BYTES)).SerializeToString()
+PART = pb.SnapshotResponse(remaining_bytes=1 << 30, blob=bytes(PIECE_BYTES))
 
 
 class EndlessAnswers:
@@ -28,12 +28,12 @@ class EndlessAnswers:
         self.reader: threading.Thread | None = None
         self.cancelled = threading.Event()
 
-    def __iter__(self) -> Iterator[bytes]:
+    def __iter__(self) -> Iterator[pb.SnapshotResponse]:
         self.reader = threading.current_thread()
         while not self.cancelled.wait(None if self.silent else 0):
             self.sent += 1
             yield PART
-        raise StreamLost("cancelled")
+        raise grpc.RpcError("cancelled")
 
     def cancel(self) -> None:
         self.cancelled.set()
@@ -45,10 +45,10 @@ class EndlessAnswers:
 
 
 def snapshot_of(answers: EndlessAnswers) -> SnapshotStream:
-    async def raw_stream(*_: object) -> EndlessAnswers:
+    async def thread_stream(*_: object) -> EndlessAnswers:
         return answers
 
-    calls: Any = SimpleNamespace(current=SimpleNamespace(endpoint="a"), raw_stream=raw_stream)
+    calls: Any = SimpleNamespace(current=SimpleNamespace(endpoint="a"), thread_stream=thread_stream)
     return SnapshotStream(calls)
 
 
