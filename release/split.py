@@ -31,6 +31,7 @@ FILES = (
     "etcdpilot/libs/__init__.py",
     "etcdpilot/libs/key_value.py",
     "etcdpilot/libs/pem.py",
+    "etcdpilot/libs/pem_text.py",
     "etcdpilot/libs/saved_text.py",
     "etcdpilot/libs/request_log.py",
     "etcdpilot/libs/values.py",

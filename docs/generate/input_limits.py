@@ -31,7 +31,7 @@ writes to a host is always clean PEM. PKCS#7, PKCS#12 and `TRUSTED CERTIFICATE` 
 that converts them.
 
 `--cacert`, `--cert` and `--key` are checked before the first connection. The key must belong to the certificate, and
-have no passphrase.
+have no passphrase. If `etcdpilot-client` is installed alone, it needs the package cryptography for DER.
 
 A key or credentials in place of a path are refused, and not shown. Nor is the path of a missing password file,
 unless it has an ending such as `.txt` or `.pw`.

@@ -17,6 +17,7 @@ from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
+from etcdpilot.libs.pem_text import PemError
 from etcdpilot.libs.salvage.results import Unsalvageable
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
 from etcdpilot.lint.linter import correct_texts, findings_in
@@ -163,8 +164,6 @@ TARGETS = {
     ),
     "WAL frames": Target(LOGS, data_files.read_wal, (Unsalvageable,), mutated_bytes),
     "WAL entries": Target(LOGS, data_files.read_wal, (Unsalvageable,), data_files.mutated_records),
-    "PEM": Target(chains, read_chain, (pem.PemError,), weight=2),
-    "DER": Target(
-        lambda: list(map(as_der, chains())), read_chain, (pem.PemError,), mutated_bytes, 2
-    ),
+    "PEM": Target(chains, read_chain, (PemError,), weight=2),
+    "DER": Target(lambda: list(map(as_der, chains())), read_chain, (PemError,), mutated_bytes, 2),
 }

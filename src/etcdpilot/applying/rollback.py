@@ -17,6 +17,7 @@ from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers, waits_for_answers
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs import pem
+from etcdpilot.libs.pem_text import PemError, mentions_key
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.etcd.versions import Version
@@ -111,8 +112,8 @@ def without_leaked_key(file: FileToWrite) -> FileToWrite:
 
     Only its certificates are kept. A file that cannot be parsed stays as it is.
     """
-    if file.mode & 0o077 and pem.mentions_key(file.data):
-        with suppress(pem.PemError):  # a damaged file must not prevent the rollback of the others
+    if file.mode & 0o077 and mentions_key(file.data):
+        with suppress(PemError):  # a damaged file must not prevent the rollback of the others
             return replace(file, data=pem.certificates(file.data))
     return file
 

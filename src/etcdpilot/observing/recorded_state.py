@@ -16,6 +16,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.tls_context import quick_context
 from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.libs import pem
+from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.member_refs import earlier, read_member
@@ -229,7 +230,7 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
         if pair is None or state.read(records.CLIENT_CA) is None:
             return None
         authorities = state.pem(records.CLIENT_CA)
-        with suppress(pem.PemError):  # an earlier release has copied given files as they were
+        with suppress(PemError):  # an earlier release has copied given files as they were
             authorities, pair = (
                 pem.certificates(authorities.encode()).decode(),
                 KeptPair(

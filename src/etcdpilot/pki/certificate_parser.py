@@ -9,7 +9,8 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
 
-from etcdpilot.libs.pem import PemError, certificate_blocks, certificate_request
+from etcdpilot.libs.pem import certificate_blocks, certificate_request
+from etcdpilot.libs.pem_text import PemError
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind

@@ -15,7 +15,8 @@ from cryptography.hazmat.primitives.asymmetric.types import (
     PublicKeyTypes,
 )
 
-from etcdpilot.libs.pem import PemError, private_key
+from etcdpilot.libs.pem import private_key
+from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyKind
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from etcdpilot.libs.pem import CERTIFICATE, Block, PemError, read_blocks
+from etcdpilot.libs.pem_text import CERTIFICATE, Block, PemError, has_der, text_blocks
 from etcdpilot.model.spec.consumers import (
     SYSTEM_BUNDLES,
     ConsumerObservation,
@@ -41,11 +41,11 @@ def blocks_in(text: str) -> list[Block]:
     """All that can be read: a damaged block does not hide the others."""
     data = text.encode(errors="surrogateescape")
     with suppress(PemError):
-        return read_blocks(data)
+        return text_blocks(data)
     found = []
     for one in ONE_BLOCK.findall(text.replace("\0", "")):
         with suppress(PemError):
-            found += read_blocks(one.encode(errors="surrogateescape"))
+            found += text_blocks(one.encode(errors="surrogateescape"))
     return found
 
 
@@ -65,7 +65,11 @@ def may_replace(path: str, observed: ConsumerObservation, known: KnownCas) -> bo
     if path in SYSTEM_BUNDLES or path in observed.shared:
         return False
     there = observed.file(path)
-    return there is None or not others_in(there.text, known)
+    if there is None:
+        return True
+    return not (
+        others_in(there.text, known) or has_der(there.text.encode(errors="surrogateescape"))
+    )
 
 
 def trusted_before(consumer: ConsumerSpec, files: Collection[FileObservation]) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from etcdpilot import Tls
 from etcdpilot.cli.main import main
 from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.libs import pem
+from etcdpilot.libs.pem_text import plain_certificates
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyKind
 from etcdpilot.pki.keys import key_pem, load_key, make_key
@@ -49,8 +50,9 @@ def test_the_client_gets_clean_files_from_every_saved_form(form, tmp_path):
 def test_the_leaf_may_be_anywhere_in_its_chain(order, tmp_path):
     cert = b"".join(CHAIN[place] for place in order)
     chain = read_client_files(*saved(tmp_path, cert=cert))[1]
-    assert chain == (cert if order[0] == 0 else b"".join(CHAIN))
-    assert pem.is_usable_as_saved(cert, is_key=False) == (order[0] == 0)
+    assert chain == CHAIN[0] + cert.replace(CHAIN[0], b"")
+    assert pem.certificates(cert) == (cert if order[0] == 0 else b"".join(CHAIN))
+    assert plain_certificates(cert) == cert
 
 
 def test_a_bundle_of_authorities_keeps_its_order():

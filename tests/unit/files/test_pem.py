@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.serialization import pkcs7, pkcs12
 
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.libs import pem
+from etcdpilot.libs.pem_text import PemError, is_plain_key, plain_certificates
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
 from etcdpilot.pki.authority import make_authority
@@ -34,13 +35,20 @@ def test_every_form_gives_the_clean_file(form):
 def test_a_combined_file_gives_its_certificates_and_its_key_apart(form):
     saved = FORMS[form](ONE.certificate_pem + KEY + TWO.certificate_pem)
     assert (pem.certificates(saved), pem.private_key(saved)) == (CHAIN, KEY)
-    assert not pem.is_usable_as_saved(saved, is_key=False)
+    assert not plain_certificates(saved)
 
 
 @pytest.mark.parametrize("form", FORMS)
 def test_only_forms_that_etcd_reads_count_as_usable(form):
-    assert pem.is_usable_as_saved(FORMS[form](CHAIN), is_key=False) is (form in WORKING)
-    assert pem.is_usable_as_saved(FORMS[form](KEY), is_key=True) is (form in WORKING)
+    assert plain_certificates(FORMS[form](CHAIN)) == (CHAIN if form in WORKING else b"")
+    assert is_plain_key(FORMS[form](KEY)) is (form in WORKING)
+
+
+@pytest.mark.parametrize("last", [b"x", b" ", b"\n"])
+@pytest.mark.parametrize("line_end", [b"", b"\n", b"\r\n"])
+def test_der_may_have_a_line_end_also_if_its_own_last_byte_is_one(last, line_end):
+    der = as_der(ONE.certificate_pem)[:-1] + last
+    assert [block.der for block in pem.read_blocks(der + line_end)] == [der]
 
 
 def test_a_certificate_that_was_commented_out_is_not_trusted():
@@ -50,7 +58,7 @@ def test_a_certificate_that_was_commented_out_is_not_trusted():
 
 
 def test_a_certificate_that_was_joined_to_a_comment_is_not_left_out_silently():
-    with pytest.raises(pem.PemError, match="begins in a comment"):
+    with pytest.raises(PemError, match="begins in a comment"):
         pem.certificates(ONE.certificate_pem + b"# end of the old CA" + TWO.certificate_pem)
 
 

@@ -8,11 +8,11 @@ from etcdpilot.clusterfile.adopted import adopted_file
 from etcdpilot.clusterfile.adopted_units import sort_settings
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning.commands.adoption import AdoptionCandidate
 from etcdpilot.rendering.certificate_files import peer_certificate, server_certificate
@@ -45,7 +45,7 @@ def reading(number: int, days: int = 3000, **more: str) -> AdoptionCandidate:
         options[f"{kind}-urls"] = f"https://{address}:{2380 if 'peer' in kind else 2379}"
     names = (f"{name}.example.com", "*.lb.example.com")
     spec = CertificateSpec("ca", Purpose.PEER, "etcd", (), names, (address,), timedelta(days))
-    content = Known(issue(CA, spec, EPOCH).certificate_pem)
+    content = certificates_in(issue(CA, spec, EPOCH).certificate_pem)
     member = adoptable(HostArgument("", "", address, 0), "etcd", "etcd", "/srv/etcd", options)
     return AdoptionCandidate(
         member, certificates=(UsedCertificate("/a", Purpose.PEER, name, content),)

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.libs import pem
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import clean, listed
@@ -33,7 +32,7 @@ def warnings(adoption: Adoption) -> Iterator[str]:
     for file in adoption.expired:
         if isinstance(file.content, Known):
             kind = "CA certificate" if file.purpose is None else "certificate"
-            end = pem.periods(file.content.value)[0][1]
+            end = file.content.value.end
             ended.setdefault(f"The {kind} {file.path} expired on {end:%Y-%m-%d}", {})[
                 file.used_by
             ] = None

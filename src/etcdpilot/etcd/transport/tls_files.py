@@ -6,7 +6,7 @@ import ssl
 from functools import lru_cache
 
 from etcdpilot.etcd.transport.tls_context import readable
-from etcdpilot.files.pem_files import read_pem
+from etcdpilot.files.pem_files import read_in_order, read_pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
@@ -14,16 +14,22 @@ from etcdpilot.model.errors import SpecError
 def read_client_files(ca: str | None, cert: str | None, key: str | None) -> tuple[bytes, ...]:
     """The three files as clean PEM, and empty for one that is not given. SpecError names the file
     that cannot be used. TLS libraries would only say that the handshake failed."""
-    trusted, chain = (read_pem(path) if path else b"" for path in (ca, cert))
-    private = read_pem(key, is_key=True) if key else b""
-    if cert and key:
-        require_pair(chain, private, cert, key)
-    return trusted, chain, private
+    try:
+        trusted, chain = (read_in_order(path) if path else [] for path in (ca, cert))
+        private = read_pem(key, is_key=True) if key else b""
+    except ModuleNotFoundError as error:  # etcdpilot-client is installed alone
+        raise SpecError(
+            "Certificates and keys in DER need the package cryptography.",
+            remedy="Install it, or convert the files to PEM.",
+        ) from error
+    own = with_leaf_first(tuple(chain), private, cert, key) if cert and key else b"".join(chain)
+    return b"".join(trusted), own, private
 
 
 @lru_cache(maxsize=8)
-def require_pair(chain: bytes, private: bytes, cert: str, key: str) -> None:
-    """`cert` and `key` are the names of the files."""
+def with_leaf_first(chain: tuple[bytes, ...], private: bytes, cert: str, key: str) -> bytes:
+    """Join the certificates. The leaf is the one that belongs to the key, and SpecError says why
+    there is none. `cert` and `key` are the names of the files."""
     if b"ENCRYPTED" in private:
         raise SpecError(
             f"The key in {key} is encrypted.",
@@ -33,20 +39,28 @@ def require_pair(chain: bytes, private: bytes, cert: str, key: str) -> None:
                 Command.shell("openssl pkey -in {} -out {}", key, f"{key}.plain"),
             ),
         )
+    for place, leaf in enumerate(chain):
+        joined = b"".join((leaf, *chain[:place], *chain[place + 1 :]))
+        try:
+            with readable(joined) as certificates, readable(private) as own:
+                _lenient_context().load_cert_chain(certificates, own, password="")
+        except FileNotFoundError, ValueError:
+            pass  # a system without /dev/fd, or too long for a pipe; gRPC needs neither
+        except OSError:  # from a pipe, the cause is always "Illegal seek"
+            continue
+        return joined
+    raise _why_no_pair(b"".join(chain), cert, key)
+
+
+def _lenient_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.set_ciphers("DEFAULT:@SECLEVEL=0")  # gRPC accepts short keys
-    try:
-        with readable(chain) as certificates, readable(private) as own:
-            context.load_cert_chain(certificates, own, password="")
-    except FileNotFoundError, ValueError:
-        return  # a system without /dev/fd, or too long for a pipe; gRPC needs neither
-    except OSError:  # from a pipe, the cause is always "Illegal seek"
-        raise _why_no_pair(context, chain, cert, key) from None
+    return context
 
 
-def _why_no_pair(context: ssl.SSLContext, chain: bytes, cert: str, key: str) -> SpecError:
+def _why_no_pair(chain: bytes, cert: str, key: str) -> SpecError:
     try:
-        context.load_verify_locations(cadata=chain.decode())
+        _lenient_context().load_verify_locations(cadata=chain.decode())
     except ssl.SSLError:
         return SpecError(
             f"{cert} cannot be used as a certificate.",

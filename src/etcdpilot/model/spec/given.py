@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs import pem
+from etcdpilot.libs.pem_text import plain_certificates
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
@@ -162,10 +162,8 @@ class GivenObservation:
             return True
         if file.is_key:  # never read from a host
             return (file.path, there.sha256) in self.saved_keys
-        text = there.text.encode(errors="replace")
-        if not pem.is_usable_as_saved(text, is_key=False):
-            return False
-        return hashlib.sha256(pem.certificates(text)).hexdigest() == self.sha256(file)
+        read = plain_certificates(there.text.encode(errors="replace"))
+        return bool(read) and hashlib.sha256(read).hexdigest() == self.sha256(file)
 
 
 NOTHING_GIVEN = GivenObservation()

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 
-from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import Purpose
@@ -23,13 +22,26 @@ OPTIONS = (
 
 
 @dataclass(frozen=True, slots=True)
+class DatedCertificates:
+    """The certificates of a file as clean PEM, with the leaf first, and when each is valid."""
+
+    pem: bytes
+    periods: tuple[tuple[datetime, datetime], ...]
+
+    @property
+    def end(self) -> datetime:
+        """When the first one expires."""
+        return self.periods[0][1]
+
+
+@dataclass(frozen=True, slots=True)
 class UsedCertificate:
-    """One file. `content`: its certificates in PEM, never a key."""
+    """One file. `content`: its certificates, never a key."""
 
     path: str
     purpose: Purpose | None  # None: the CAs that are trusted
     used_by: str
-    content: Known[bytes] | Unknown
+    content: Known[DatedCertificates] | Unknown
     is_vital: bool = True  # members or etcdpilot cannot connect without it
     key_mode: int | None = None  # of the file with its key, if that was read
     # Each of these files of CAs must accept it. Empty: none checks it, or that is not known.
@@ -40,28 +52,22 @@ class UsedCertificate:
 
     @staticmethod
     def of_consumer(
-        path: str, program: str, content: Known[bytes] | Unknown, endpoints: tuple[str, ...] = ()
+        path: str,
+        program: str,
+        content: Known[DatedCertificates] | Unknown,
+        endpoints: tuple[str, ...] = (),
     ) -> UsedCertificate:
         """Describe the client certificate of a program that may use the cluster."""
         file = UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
         return replace(file, is_of_consumer=True, endpoints=endpoints)
 
-    def trusting(self, path: str, content: Known[bytes] | Unknown) -> UsedCertificate:
+    def trusting(self, path: str, content: Known[DatedCertificates] | Unknown) -> UsedCertificate:
         """Add the file of CAs that the settings of this consumer name."""
         return replace(self, trusts=UsedCertificate(path, None, self.used_by, content, False))
 
     def has_expired(self, now: datetime) -> bool:
         """Whether the first certificate has."""
-        return isinstance(self.content, Known) and pem.periods(self.content.value)[0][1] <= now
-
-
-def certificates_in(data: bytes) -> Known[bytes] | Unknown:
-    try:
-        content = pem.certificates(data)
-        pem.periods(content)
-    except pem.PemError as error:
-        return Unknown(str(error))
-    return Known(content)
+        return isinstance(self.content, Known) and self.content.value.end <= now
 
 
 def named_files(

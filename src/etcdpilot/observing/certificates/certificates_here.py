@@ -1,6 +1,6 @@
 """Finds the certificates that belong to a cluster on this machine, or on the hosts of --host: those
 that were given, those of its members there, and those of programs that use it. `status` does this
-too, so nothing is parsed."""
+too, so only their dates are read."""
 
 import os
 from collections.abc import Collection, Iterator, Sequence
@@ -17,8 +17,9 @@ from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE as THIS_MACHINE
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
-from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
+from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate, named_files
 from etcdpilot.observing.installed.consumers import consumers_in, files_on
+from etcdpilot.observing.installed.dated_certificates import certificates_in
 
 MISSING = Unknown("It is missing.")
 
@@ -136,7 +137,7 @@ def of_consumers_on(
             yield file
 
 
-def read(machine: MachineAccess, path: str) -> Known[bytes] | Unknown:
+def read(machine: MachineAccess, path: str) -> Known[DatedCertificates] | Unknown:
     try:
         return certificates_in(machine.read(path))
     except FileNotFoundError:

@@ -39,7 +39,7 @@ from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.state.client_addresses import ClientAddresses
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
+from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE, of_consumers_here
 from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
@@ -54,6 +54,7 @@ from etcdpilot.observing.certificates.verdicts import (
     CollectedCertificate,
     judge_certificates,
 )
+from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
@@ -169,7 +170,7 @@ def client_cas_on(looked: Hosts, wanted: ClusterSpec) -> tuple[bytes, ...]:
             contents += [each.content for each in host.original.value if each.purpose is None][:1]
         elif file := host.file(wanted.certificate_paths(wanted.member(name)).client_ca):
             contents.append(certificates_in(file.text.encode(errors="surrogateescape")))
-    joined = b"".join(dict.fromkeys(each.value for each in contents if isinstance(each, Known)))
+    joined = b"".join(dict.fromkeys(each.value.pem for each in contents if isinstance(each, Known)))
     return (joined,) if joined else ()
 
 

@@ -12,8 +12,9 @@ from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
+from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate
 from etcdpilot.observing.installed.consumers import apisix_authorities, consumers_in, document_of
+from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 from etcdpilot.rendering.consumer_settings import read_settings
 
@@ -96,7 +97,7 @@ def of_client(
     return client.trusting(trusted, content_of(trusted, files)) if trusted else client
 
 
-def content_of(path: str, files: Iterable[FileObservation]) -> Known[bytes] | Unknown:
+def content_of(path: str, files: Iterable[FileObservation]) -> Known[DatedCertificates] | Unknown:
     text = next((file.text for file in files if file.path == path), None)
     if text is None:
         return Unknown("It is missing.")

@@ -57,5 +57,5 @@ def distrusts(client: UsedCertificate, certificates: bytes) -> bool:
     """Tell whether a consumer's CAs have no signer of these. Damaged files decide nothing."""
     if client.trusts is not None and isinstance(client.trusts.content, Known):
         with suppress(SpecError):
-            return not chain(certificates, client.trusts.content.value)
+            return not chain(certificates, client.trusts.content.value.pem)
     return False

@@ -14,6 +14,7 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.libs import pem
+from etcdpilot.libs.pem_text import PemError, is_plain_key
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.code_names import UNUSABLE_GIVEN_CERTIFICATE
 from etcdpilot.model.errors import SpecError
@@ -101,9 +102,7 @@ def digests_of(texts: Texts) -> GivenObservation:
         hashes=tuple(clean_digests(found, pem.certificates)),
         key_hashes=tuple(clean_digests(found, pem.private_key)),
         saved_keys=tuple(
-            (path, digest(text))
-            for path, text in found.items()
-            if pem.is_usable_as_saved(text, is_key=True)
+            (path, digest(text)) for path, text in found.items() if is_plain_key(text)
         ),
     )
 
@@ -112,7 +111,7 @@ def clean_digests(
     texts: dict[str, bytes], render: Callable[[bytes], bytes]
 ) -> Iterator[tuple[str, str]]:
     for path, text in texts.items():
-        with suppress(pem.PemError):  # a finding says why, if the file is needed for this
+        with suppress(PemError):  # a finding says why, if the file is needed for this
             yield path, digest(render(text))
 
 

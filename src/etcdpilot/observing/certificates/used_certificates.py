@@ -84,7 +84,7 @@ def is_refused(file: UsedCertificate) -> bool:
     """Tell whether one of its files of CAs has no signer of it. Damaged files decide nothing."""
     if isinstance(file.content, Known):
         with suppress(SpecError):
-            return not all(chain(file.content.value, each) for each in file.authorities)
+            return not all(chain(file.content.value.pem, each) for each in file.authorities)
     return False
 
 
@@ -120,7 +120,7 @@ def facts_in(file: UsedCertificate) -> tuple[CertificateFacts, ...] | Unknown:
     if isinstance(file.content, Unknown):
         return file.content
     try:
-        return read_certificates(file.content.value)
+        return read_certificates(file.content.value.pem)
     except SpecError as error:
         return Unknown(f"{error.what} {error.why}")
 

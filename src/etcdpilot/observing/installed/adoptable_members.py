@@ -29,7 +29,8 @@ from etcdpilot.model.state.installed import (
 )
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import Process
-from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
+from etcdpilot.model.state.used_certificates import UsedCertificate, named_files
+from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.observing.installed.etcd_processes import is_etcd, options_of_process, running_etcds
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.launches import ENGINES
@@ -202,7 +203,7 @@ async def with_authority(host: SshHost, member: InstalledMember) -> InstalledMem
     places = (member.options.get("peer-trusted-ca-file"), *beside, *SYSTEM_AUTHORITIES, server)
     for path in filter(None, places):
         trusted = certificates_in(await content_or_nothing(host, path))
-        if isinstance(trusted, Known) and chain(certificate.value, trusted.value):
+        if isinstance(trusted, Known) and chain(certificate.value.pem, trusted.value.pem):
             return replace(member, signed_by=path)
     return member
 

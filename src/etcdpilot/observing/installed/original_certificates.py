@@ -12,7 +12,8 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
+from etcdpilot.model.state.used_certificates import UsedCertificate, named_files
+from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.observing.installed.etcd_processes import read_process
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.unmanaged import of_process

@@ -149,7 +149,7 @@ def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
     if not (inputs.wanted.issues_certificates and works and isinstance(host.original, Known)):
         return False
     trusted = [
-        b"".join(file.content.value.split())
+        b"".join(file.content.value.pem.split())
         for file in host.original.value
         if file.purpose is None and isinstance(file.content, Known)
     ]

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from etcdpilot.libs.pem import mentions_key
+from etcdpilot.libs.pem_text import mentions_key
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.findings import Finding, Severity

@@ -12,7 +12,7 @@ from etcdpilot.files.user_files import read_bytes
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.interface import SECRET
-from etcdpilot.libs.pem import PemError
+from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE

@@ -12,7 +12,6 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.libs import pem
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.unreachable import NoAnswer
@@ -144,7 +143,7 @@ def any_expires_soon(files: Iterable[UsedCertificate], now: datetime) -> bool:
     for file in files:
         if not isinstance(file.content, Known):
             continue
-        for begin, end in pem.periods(file.content.value):
+        for begin, end in file.content.value.periods:
             margin = min(SOON, (end - begin) / 3) if file.purpose else SOON_FOR_AUTHORITY
             if end - now < margin:
                 return True

@@ -49,7 +49,7 @@ def leaves_of(readings: Sequence[AdoptionCandidate], *purposes: Purpose) -> list
         for file in reading.certificates:
             if file.purpose in purposes and isinstance(file.content, Known):
                 with suppress(SpecError):  # a broken cluster can be adopted too
-                    leaves.append(read_certificate(file.content.value))
+                    leaves.append(read_certificate(file.content.value.pem))
     return leaves
 
 

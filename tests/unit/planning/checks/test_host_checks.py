@@ -15,7 +15,7 @@ from etcdpilot.model.spec.issuers import installed_issuer, own_issuer
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import StoredData
 from etcdpilot.model.state.recorded_state import AuthorityKept
-from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import (
@@ -282,10 +282,16 @@ def test_a_majority_that_runs_unseen_is_not_stopped(runs, stops, refused):
     )
 
 
+PERIODS = ((NOW - 9 * DAY, NOW - 8 * DAY),)
+
+
 def with_original(*files):
     return running(
         original=Known(
-            tuple(UsedCertificate("/old", purpose, "", Known(pem)) for purpose, pem in files)
+            tuple(
+                UsedCertificate("/old", purpose, "", Known(DatedCertificates(pem, PERIODS)))
+                for purpose, pem in files
+            )
         )
     )
 
