@@ -88,7 +88,7 @@ def cas_of(etcds: Sequence[InstalledMember], option: str) -> tuple[bytes, ...]:
     """Read the distinct files of CAs that these members name in this option."""
     paths = ((each.machine, each.path(option)) for each in etcds)
     contents = (read(machine, os.path.normpath(path)) for machine, path in paths if path)
-    return tuple(dict.fromkeys(each.value for each in contents if isinstance(each, Known)))
+    return tuple(dict.fromkeys(each.value.pem for each in contents if isinstance(each, Known)))
 
 
 def of_member(
