@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib.util
+import os
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator
@@ -107,10 +108,10 @@ def judge(report: Report, work: str, turns: dict[str, list[TurnSeconds]]) -> Non
 
 
 @contextmanager
-def started(name: str, url: str) -> Iterator[subprocess.Popen[str]]:
+def started(name: str, url: str, **variables: str) -> Iterator[subprocess.Popen[str]]:
     words = [sys.executable, "-m", "bench.client_workers", name, url]
-    pipe = subprocess.PIPE
-    with subprocess.Popen(words, stdin=pipe, stdout=pipe, text=True) as worker:
+    pipe, env = subprocess.PIPE, os.environ | variables
+    with subprocess.Popen(words, stdin=pipe, stdout=pipe, text=True, env=env) as worker:
         try:
             next_line(worker)
             yield worker
@@ -124,6 +125,13 @@ def next_line(worker: subprocess.Popen[str]) -> str:
     if not line:
         raise ChildProcessError(f"{worker.args} has crashed")
     return line
+
+
+def seconds_of_turn(worker: subprocess.Popen[str], work: str) -> float:
+    """Let a worker make its calls, and return the time for one."""
+    print(work, file=worker.stdin, flush=True)
+    next_line(worker)
+    return TurnSeconds(*map(float, next_line(worker).split())).clock / CALLS[work].count
 
 
 def writes_for(name: str, work: str) -> list[bytes]:

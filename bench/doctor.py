@@ -13,7 +13,6 @@ from functools import partial
 from bench.budgets import Budget
 from bench.harness import (
     ETCDPILOT,
-    FLOOR,
     Report,
     command_line,
     in_turns,
@@ -27,8 +26,6 @@ from lab.hosts.installations.foreign_layouts import KUBEADM, build
 from lab.support.waits import until
 
 PARTS = ("local", "hosts")
-OVER_FLOOR = Budget(3.2, "about twice the budget of `status`")
-BUDGETS = {"doctor --endpoints": OVER_FLOOR, "doctor": OVER_FLOOR}
 OVER_SSH_BUDGET = Budget(15, "replaces five commands on each host")
 
 
@@ -50,7 +47,6 @@ def over_ssh(report: Report, rounds: int) -> None:
         until(lambda: lab.controller(status, check=False).returncode == 0, 120)
         commands = {
             "etcdctl": etcdctl,
-            "floor": FLOOR,
             "doctor --host, one host": [ETCDPILOT, "doctor", "--host", addresses[0]],
             "doctor --host, three hosts": [ETCDPILOT, "doctor", "--host", *addresses],
         }
@@ -60,10 +56,9 @@ def over_ssh(report: Report, rounds: int) -> None:
         }
         with lab.inside_controller():
             times = in_turns(rounds, ways, warm_up=True)
-    theirs, floor = times.pop("etcdctl"), times.pop("floor")
+    theirs = times.pop("etcdctl")
     for work, ours in times.items():
         report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
-        report.ratio(work, ours, floor, "the floor")
 
 
 def locally(report: Report, rounds: int, etcd: str) -> None:
@@ -74,15 +69,13 @@ def locally(report: Report, rounds: int, etcd: str) -> None:
             for name in ("endpoints", "cacert", "cert", "key")
         ]
         ways = {
-            "floor": lambda: seconds(FLOOR),
             "etcdctl": lambda: etcdctl.seconds("endpoint", "status"),
             "doctor --endpoints": lambda: etcdpilot_seconds(folder, "doctor", *access),
             "doctor": lambda: etcdpilot_seconds(folder, "doctor"),
         }
         times = in_turns(rounds, ways, warm_up=True)
-    for work, budget in BUDGETS.items():
+    for work in ("doctor --endpoints", "doctor"):
         report.ratio(work, times[work], times["etcdctl"], "etcdctl endpoint status")
-        report.ratio(work, times[work], times["floor"], "the floor", budget)
 
 
 def main() -> int:

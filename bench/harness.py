@@ -27,13 +27,8 @@ from lab.support.etcd_versions import Etcd, all_versions
 
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 SOURCE = Path(__file__).parent.parent / "src"
-# No command that talks to etcd can be faster than this.
-FLOOR = [
-    *(sys.executable, "-c"),
-    "import asyncio, click, grpc.aio, google.protobuf.descriptor_pool, os; os._exit(0)",
-]
 RELEASE = "3.6.16"
-LAST_RELEASE = "b49064b66"  # a commit of etcdpilot
+LAST_RELEASE = "85df6a4c7"  # a commit of etcdpilot
 PATIENCE = 1800.0  # seconds for one command
 MISSED = 3  # the exit code for a missed budget; Python exits with 1 after a crash
 ROWS_VARIABLE = "BENCH_ROWS"  # names a file that gets each result as a line of JSON

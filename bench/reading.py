@@ -1,5 +1,5 @@
-"""Measures the commands that only read, and compares them with etcdctl and with the floor: a
-Python that only imports the libraries.
+"""Measures the commands that only read, and compares them with etcdctl. `bench.start` has
+their budgets.
 
     python -m bench.reading [--rounds 21] [--etcd DIRECTORY]
 
@@ -15,20 +15,19 @@ import sys
 from functools import partial
 
 from bench.budgets import Budget
-from bench.harness import FLOOR, Report, command_line, in_turns, seconds
+from bench.harness import Report, command_line, in_turns, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
 from lab.support.local.commands import Folder
 
 HELP = Budget(10, "needs only Python and click")
 HANGING = Budget(0.2, "one election timeout; etcdctl waits five")
-OVER_FLOOR = Budget(1.5, "the libraries, plus half for our code")
 STATUS = "endpoint status --cluster"
-# The arguments of etcdpilot, those of etcdctl, and the budget as a multiple of the floor.
+# The arguments of etcdpilot, and those of etcdctl.
 COMMANDS = (
-    ("status", STATUS, OVER_FLOOR),
-    ("kv get /bench/key", "get /bench/key", OVER_FLOOR),
-    ("health", "endpoint health --cluster", None),
-    ("plan", STATUS, None),
+    ("status", STATUS),
+    ("kv get /bench/key", "get /bench/key"),
+    ("health", "endpoint health --cluster"),
+    ("plan", STATUS),
 )
 
 
@@ -39,16 +38,14 @@ def main() -> int:
         etcdctl = Etcdctl.of(folder)
         folder.run("kv", "put", "/bench/key", "value")
         measure_help(report, folder, options.rounds)
-        for ours, theirs, budget in COMMANDS:
+        for ours, theirs in COMMANDS:
             ways = {
                 "ours": partial(etcdpilot_seconds, folder, *ours.split()),
                 "theirs": partial(etcdctl.seconds, *theirs.split()),
-                "floor": partial(seconds, FLOOR),
             }
             times = in_turns(options.rounds, ways, warm_up=True)
             command = theirs.rpartition(" ")[0]  # without its key or its option
             report.ratio(ours, times["ours"], times["theirs"], f"etcdctl {command}")
-            report.ratio(ours, times["ours"], times["floor"], "the floor", budget)
         measure_hanging(report, folder, etcdctl, min(options.rounds, 3))
     return report.exit_code
 

@@ -1,4 +1,4 @@
-"""Compares short commands with those of the last release, from the git history.
+"""Compares short commands and the client's calls with the last release, from the git history.
 
     python -m bench.start [--rounds 21] [--only PART ...] [--etcd DIRECTORY]
 
@@ -6,18 +6,23 @@ Both have bytecode and the same libraries, and ask the same three healthy member
 of the whole command, most of which is its start. The last two parts need root on Linux.
 
     local     `kv get`, `status` and `doctor` with TLS
+    client    `put` and `get` in Python, without its start, in ten times as many rounds
     hosts     `doctor --host` with the files of kubeadm, and with systemd units
     journal   `doctor --host` after a unit has logged 1 GB of slow requests
 """
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections.abc import Mapping
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from bench.budgets import SAME_WORK, Budget
+from bench.client_workers import CALLS, KEY, VALUE
+from bench.clients import STEADY_LEADER, seconds_of_turn, started
 from bench.harness import (
     ETCDPILOT,
     LAST_RELEASE,
@@ -31,11 +36,16 @@ from bench.harness import (
     sources,
 )
 from bench.local_cluster import add_etcd_option, running_cluster
+from etcdpilot import Client
 from lab.hosts import Lab, why_not
 from lab.hosts.installations.foreign_layouts import DEBIAN, KUBEADM, Layout, build
+from lab.support.local.etcd_clients import leader_of
+from lab.support.local.raw_etcd import RawCluster, found_binaries
 from lab.support.waits import until
 
-PARTS = ("local", "hosts", "journal")
+PARTS = ("local", "client", "hosts", "journal")
+SHORT_COMMAND = Budget(1.15, "the same work, and libraries in place of our own code")
+CLIENT_CALL = Budget(1.05, "the same requests, plus noise")
 FILL_JOURNAL = r"""
 mkdir -p /var/log/journal /etc/systemd/journald.conf.d
 printf '[Journal]\nStorage=persistent\nRateLimitBurst=0\nSystemMaxUse=2G\nCompress=no\n' \
@@ -69,13 +79,36 @@ class Comparison:
         ours, released = in_turns(self.rounds, ways, warm_up=True).values()
         self.report.ratio(work, ours, released, f"commit {self.commit}", budget, paired=True)
 
+    def measure_calls(self, client: str, url: str) -> None:
+        with ExitStack() as stack:
+            workers = {
+                name: stack.enter_context(started(client, url, **variables))
+                for name, variables in self.programs.items()
+            }
+            for work in CALLS:
+                ways = {name: partial(seconds_of_turn, x, work) for name, x in workers.items()}
+                ours, released = in_turns(10 * self.rounds, ways, warm_up=True).values()
+                title, other = f"{client}, {work}", f"commit {self.commit}"
+                self.report.ratio(title, ours, released, other, CLIENT_CALL, paired=True)
+
 
 def locally(comparison: Comparison, etcd: str) -> None:
-    budgets = {"kv get /bench/key": SAME_WORK, "status": SAME_WORK, "doctor": SAME_WORK}
     with running_cluster(etcd) as folder:
         folder.run("kv", "put", "/bench/key", "value")
-        for work, budget in budgets.items():
-            comparison.measure(work, work.split(), budget, folder.path, folder.environment)
+        for work in ("kv get /bench/key", "status", "doctor"):
+            comparison.measure(work, work.split(), SHORT_COMMAND, folder.path, folder.environment)
+
+
+async def of_client(comparison: Comparison) -> None:
+    """Each client has its own process, and all send their requests to the leader."""
+    with scratch() as folder:
+        binaries = found_binaries()[-1]
+        async with RawCluster(binaries, folder / "etcd", tls=False, extra=STEADY_LEADER) as cluster:
+            async with Client(cluster.endpoints, timeout=30) as client:
+                await client.put(KEY, VALUE, repeat=True)
+                leader = cluster.members[await leader_of(client, cluster)].client_url
+            for name in ("etcdpilot", "etcdpilot sync"):
+                comparison.measure_calls(name, leader)
 
 
 def over_ssh(comparison: Comparison, title: str, layout: Layout, preparation: str = "true") -> None:
@@ -101,6 +134,8 @@ def main() -> int:
         last = Comparison(report, options.rounds, LAST_RELEASE, tree)
         if "local" in options.only:
             locally(last, options.etcd)
+        if "client" in options.only:
+            asyncio.run(of_client(last))
         if "hosts" in options.only:
             over_ssh(last, "kubeadm", KUBEADM)
             over_ssh(last, "small journals", DEBIAN)
