@@ -12,8 +12,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.etcd.transport.outbound import outbound_context
+from etcdpilot.etcd.transport.outbound import open_url, outbound_context, proxy_for
 from etcdpilot.files.atomic_writes import no_room
+from etcdpilot.files.environment import NETWORK_SETTINGS
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.model.errors import SpecError, install_command
 from etcdpilot.model.etcd.versions import Version
@@ -46,6 +47,43 @@ def test_certificates_are_verified_but_not_by_the_strict_rules_of_newer_pythons(
     context = outbound_context()
     assert context.verify_mode is ssl.CERT_REQUIRED and context.check_hostname
     assert not context.verify_flags & ssl.VERIFY_X509_STRICT
+
+
+@pytest.mark.parametrize(
+    ("variables", "proxy"),
+    [
+        ({"https_proxy": "lower:1", "HTTPS_PROXY": "upper:1"}, "http://lower:1"),
+        ({"HTTPS_PROXY": "socks5://upper:1", "no_proxy": "ample.invalid,"}, "socks5://upper:1"),
+        ({"http_proxy": "a:1", "ALL_PROXY": "socks://a:1"}, ""),
+        ({"https_proxy": "a:1", "no_proxy": "b, .Example.invalid"}, ""),
+        ({"https_proxy": "a:1", "NO_PROXY": "invalid:443"}, ""),
+        ({"https_proxy": "a:1", "no_proxy": "*"}, ""),
+    ],
+)
+def test_the_variables_choose_the_proxy(monkeypatch, variables, proxy):
+    for name in NETWORK_SETTINGS:
+        monkeypatch.delenv(name, raising=False)
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    assert proxy_for("https://example.invalid/a") == proxy
+
+
+def test_the_login_of_a_url_does_not_follow_a_redirect(monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+    logins = []
+
+    class Service(BaseHTTPRequestHandler):
+        def do_GET(self):
+            logins.append(self.headers["Authorization"])
+            self.send_response(302 if self.path == "/old" else 200)
+            self.send_header("Location", "/new")
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Service) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        with open_url(f"http://a:b%40c@127.0.0.1:{server.server_port}/old", 10) as answer:
+            server.shutdown()
+    assert (answer.status, logins) == (200, ["Basic YTpiQGM=", None])
 
 
 def test_a_timer_keeps_the_proxies_in_both_spellings_and_no_password_of_sudo():

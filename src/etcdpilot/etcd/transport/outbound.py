@@ -131,7 +131,7 @@ def open_url(
         if not answer.location or method not in ("GET", "HEAD"):
             return answer
         answer.close()
-        target = urljoin(url, answer.location)
+        target = urljoin(str(request.url.copy_with(userinfo=b"")), answer.location)
         is_loop = len(visited) > MOST_REDIRECTS or visited.count(target) >= MOST_REPEATS
         if is_loop or urlsplit(target).scheme not in ("http", "https"):
             raise ErrorStatus(answer)
