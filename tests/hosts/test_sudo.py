@@ -18,11 +18,11 @@ cd ~/prod
 etcdpilot="$1"; shift
 "$etcdpilot" init "$@" > cluster.yaml
 "$etcdpilot" apply --yes
-echo y | script -qec "$etcdpilot backup schedule daily --keep-daily 14" /dev/null
-sudo systemctl start etcdpilot-backup-prod.service
+echo y | script -qec "$etcdpilot upkeep install" /dev/null
+sudo systemctl start etcdpilot-upkeep-prod.service
 "$etcdpilot" status
 "$etcdpilot" destroy --yes-i-mean prod
-echo y | script -qec "$etcdpilot backup schedule --remove" /dev/null
+echo y | script -qec "$etcdpilot upkeep install --remove" /dev/null
 find ~ -user root
 ls /etc/systemd/system
 """
@@ -61,9 +61,9 @@ def test_a_user_with_sudo_schedules_backups_and_keeps_all_files(three_hosts: Lab
         SCHEDULE, ETCDPILOT, f"root@{host.address}", "--name", "prod", "--etcd-dir", ETCD.directory
     )
     assert "newest verified backup" in said
-    assert "This machine still has etcdpilot-backup-prod.timer" in said
-    assert "removed /etc/systemd/system/etcdpilot-backup-prod.timer" in said
-    assert "/home/admin" not in said.rpartition("removed the schedule")[2]
+    assert "This machine still has etcdpilot-upkeep-prod.timer" in said
+    assert "removed /etc/systemd/system/etcdpilot-upkeep-prod.timer" in said
+    assert "/home/admin" not in said.rpartition("removed /etc/systemd/system/")[2]
     said = as_admin(LOCAL, ETCDPILOT, ETCD.directory / "etcd")
     assert "Run the same command without sudo." in said
     assert "\n/home/admin" not in said

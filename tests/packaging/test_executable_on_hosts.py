@@ -78,7 +78,7 @@ def test_the_dashboard_serves_its_pages_and_leaves_no_files(host):
 
 def test_a_timer_starts_the_file_itself_and_a_checked_cluster_file_is_cached(host):
     typed(host, f"{SINGLE} up --members 1")
-    typed(host, f"{SINGLE} backup schedule --yes")
+    typed(host, f"{SINGLE} upkeep install")
     unit = host.output_of("cd /etc/systemd/system; ls etcdpilot*.service")
     text = host.read(f"/etc/systemd/system/{unit}")
     assert "/root/downloaded" in text and "EnvironmentFile" not in text

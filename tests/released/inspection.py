@@ -257,7 +257,7 @@ def secret(folder):
 
 
 def timers(folder):
-    """Return the files of `upkeep install` and `backup schedule`, also with `--on-members`."""
+    """Return the files of `upkeep install` and `backup schedule --on-members`."""
     from etcdpilot.clusterfile.load import load
     from etcdpilot.rendering.schedule import member_schedule, service_text, timer_text
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -270,11 +270,11 @@ def timers(folder):
     cluster = SelectedCluster(Path(folder, "cluster.yaml"), spec, Path(folder, "state"), ())
     # As root has installed it, whoever runs this script.
     with mock.patch.multiple(systemd_timer, own_command=lambda: INSTALLED, owner_of=lambda _: ""):
-        upkeep, backups = jobs.upkeep_job(cluster, None), jobs.backup_job(cluster, "")
+        upkeep = jobs.upkeep_job(cluster, None)
     files = {
         Path(each.path).name: each.content.text for each in member_schedule(spec, *spec.members)
     }
-    for job in (upkeep, backups, jobs.stream_job(cluster, upkeep)):
+    for job in (upkeep, jobs.stream_job(cluster, upkeep)):
         files[f"{job.unit}.service"] = service_text(job)
         if job.schedule:
             files[f"{job.unit}.timer"] = timer_text(job)

@@ -19,7 +19,7 @@ If it has `repair` (recording then needs the test hosts of `make lab`):
 
     adoption/       the controller and the hosts after a `repair --host` that was killed
     rehearsal/      the state of a cluster that `restore --rehearse` has built from built/
-    timers/         the units of `upkeep install` and `backup schedule`
+    timers/         the units of `upkeep install` and `backup schedule --on-members`
 
 If it can prune kept copies, its `repair` adopts nothing. In place of adoption/, it has:
 

@@ -89,7 +89,7 @@ def test_a_full_store_gets_no_room_from_the_edit(user):
 
 
 def test_other_changes_leave_the_edit_pending(user):
-    for line in ("up", "pki renew", "restore latest", "backup schedule daily --cron"):
+    for line in ("up", "pki renew", "restore latest", "upkeep install --cron"):
         must(user, line)
         assert not deleted_by(user), line
     must(user, "apply")
@@ -106,13 +106,9 @@ def test_a_first_rule_waits_too_but_a_wider_or_removed_one_counts_at_once(begin)
 
 
 def test_a_rule_that_is_typed_as_an_option_is_applied(user):
-    must(user, "backup schedule --keep-last 2 --cron")
+    must(user, "backup schedule --keep-last 2 --on-members")
     assert len(deleted_by(user)) == 2
-    plan = json.loads(user.site.run(("plan", "-o", "json")).out)
-    assert "retention" not in plan
-    assert [step["title"] for step in plan["steps"]] == [
-        "install the timer for snapshots on etcd-0"
-    ]
+    assert "retention" not in json.loads(user.site.run(("plan", "-o", "json")).out)
 
 
 def test_a_saved_plan_covers_only_the_backups_that_it_has_shown(user):

@@ -27,12 +27,3 @@ def with_its_timers(wanted: ClusterSpec, names: Collection[str]) -> ClusterSpec:
         return replace(member, options=tuple(options.items()), has_first_timers=True)
 
     return replace(wanted, members=tuple(map(changed, wanted.members))) if names else wanted
-
-
-def spec_as_in_first_release(wanted: ClusterSpec) -> ClusterSpec:
-    """Read the cluster file as that release did, for a plan that it has saved. Its units with
-    `style: flags` read no environment file."""
-    members = tuple(
-        replace(each, service=replace(each.service, users_env_file="")) for each in wanted.members
-    )
-    return with_its_timers(replace(wanted, members=members), wanted.unset_timers)

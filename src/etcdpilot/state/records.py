@@ -91,7 +91,7 @@ class NotedSchedules:
 class TimerRuns:
     """Which timer is expected to run, and when it last did."""
 
-    only_backups: bool = False  # it is that of `backup schedule`
+    only_backups: bool = False  # it runs `backup save`, and not `upkeep run`
     schedule: str = ""  # empty: a scheduler that we do not know starts the runs
     machine: str = ""
     state: str = ""  # the directory that its units name; it may have been moved since

@@ -31,12 +31,13 @@ BOOTED = Path("/run/systemd/system")  # sd_booted(3)
 
 class JobKind(Enum):
     UPKEEP = "upkeep"  # it takes backups too
-    BACKUP = "backup"
+    BACKUP = "backup"  # nothing installs one, but those that exist are watched and can be removed
     STREAM = "stream"  # a service without a timer
     EXPORT = "export"  # the same
 
     @property
-    def installer(self) -> str:
+    def remover(self) -> str:
+        """Return the command that removes it, with `--remove`."""
         return "backup schedule" if self is JobKind.BACKUP else "upkeep install"
 
     @property
@@ -176,12 +177,12 @@ def cron_job(line: str) -> InstalledJob | None:
     return InstalledJob(kind, "", command, schedule)
 
 
-def note_installation(state: StateFolder, kind: JobKind, schedule: str, *, cron: bool) -> None:
+def note_installation(state: StateFolder, schedule: str, *, cron: bool) -> None:
     """Expect runs from now on. Printing a line for cron again does not excuse missed ones."""
 
     def changed(runs: TimerRuns) -> TimerRuns:
-        if runs.only_backups != (kind is JobKind.BACKUP):
-            runs = TimerRuns(kind is JobKind.BACKUP, state=runs.state)
+        if runs.only_backups:
+            runs = TimerRuns(state=runs.state)
         runs = replace(runs, schedule=schedule, machine=os.uname().nodename, release=__version__)
         if not cron:
             return replace(runs, state=str(state.root.absolute()), installed_at=datetime.now(UTC))

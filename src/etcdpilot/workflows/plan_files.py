@@ -31,7 +31,7 @@ from etcdpilot.releases.downloads import local_path
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import drop_proposal
-from etcdpilot.workflows.change.interface import Change, Origin
+from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.other_identity import require_known_identity
 from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed
@@ -136,11 +136,8 @@ class SavedPlan:
 
 def as_saved(change: Change, cluster: SelectedCluster, saved: SavedPlan) -> Change:
     """Restrict the change of `apply` to exactly the saved plan."""
-    if saved.files:
-        require_same_files(saved.files, digests_of_files(cluster.file, cluster.wanted))
-    # Plans of later releases name the cluster file.
-    origin = Origin.USER if saved.files else Origin.FIRST_RELEASE
-    return replace(change, expected=saved.plan, origin=origin)
+    require_same_files(saved.files, digests_of_files(cluster.file, cluster.wanted))
+    return replace(change, expected=saved.plan)
 
 
 @contextmanager

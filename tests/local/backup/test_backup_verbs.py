@@ -230,12 +230,12 @@ def test_the_cluster_file_says_where_backups_go_and_how_many_stay_and_status_how
     damaged.write_bytes(content)
     cluster.run("backup", "verify", code=1)
     assert cluster.run("-o", "json", "status").document["backups"]["newest"] is None
-    line = cluster.run("backup", "schedule", "--cron").out
+    line = cluster.run("upkeep", "install", "--every", "6h", "--cron").out
     assert (
         " */6 * * * " in line
         and f"-f {file}" in line
         and line.count("\n") == 1
-        and " backup save --scheduled " in line
+        and " upkeep run --scheduled " in line
     )
 
 
@@ -306,12 +306,10 @@ def test_plan_and_status_report_a_schedule_that_is_not_installed(cluster: Folder
     save(cluster)
     file = cluster.path / ".etcdpilot" / "dev" / "cluster.yaml"
     before = file.read_text()
-    cluster.run("backup", "schedule", "daily", "--keep-daily", "14", "--cron")
-    assert file.read_text().endswith("backup: {schedule: daily, keep: {daily: 14}}\n")
-    (file.parent / "schedules.json").unlink()
+    file.write_text(f"{before}\nbackup: {{schedule: daily, keep: {{daily: 14}}}}\n")
     for command in ("plan", "status"):
         assert "Run: etcdpilot upkeep install" in cluster.run(command).out
-    cluster.run("backup", "schedule", "--cron")
+    cluster.run("upkeep", "install", "--cron")
     assert "upkeep install" not in cluster.run("plan").out
     assert "delete this line" in cluster.run("backup", "schedule", "--remove").out
     assert file.read_text().endswith("backup: {keep: {daily: 14}}\n")

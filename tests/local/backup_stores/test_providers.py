@@ -245,7 +245,7 @@ backup: {store: "s3://backups/etcd"}
 
 def schedule_with_cron(folder: Path) -> Result:
     (folder / "cluster.yaml").write_text(CLUSTER)
-    words = ["backup", "schedule", "daily", "--cron", "-f", str(folder / "cluster.yaml")]
+    words = ["upkeep", "install", "--cron", "-f", str(folder / "cluster.yaml")]
     return CliRunner().invoke(main, words)
 
 

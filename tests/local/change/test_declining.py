@@ -104,7 +104,7 @@ def test_a_dry_run_changes_nothing_even_with_yes(cluster: Cluster):
     (cluster.path / "keys.jsonl").write_text(cluster.run("kv", "export").out)
     (cluster.path / "network.json").write_text('{"Network": "10.5.0.0/16"}')
     unasked = ("up other", "down", "destroy", "upkeep run", "upkeep install", "upkeep install --cron",
-        "backup schedule daily", "kv put a b", "kv import keys.jsonl", "kv flannel network.json")  # fmt: skip
+        "backup schedule --remove", "kv put a b", "kv import keys.jsonl", "kv flannel network.json")  # fmt: skip
     before = everything(cluster), cluster.run("kv", "get", "--prefix").out
     for words in (*((*each, "--yes") for each in CHANGES.values()), *map(str.split, unasked)):
         assert "Dry run: nothing was changed." in cluster.run(*words, "--dry-run").out, words

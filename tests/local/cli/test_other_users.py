@@ -135,7 +135,7 @@ def test_a_timer_of_root_is_not_made_for_files_that_root_trusts_only_while_sudo_
     assert find_weakness(tmp_path / "cluster.yaml") is None
     chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(), tmp_path / "state", ())
     with pytest.raises(Refused, match="root does not trust") as refused:
-        require_files_of_root(chosen, "backup schedule")
+        require_files_of_root(chosen, "upkeep install")
     assert f"chown -R nobody {tmp_path}/state" in refused.value.remedy
 
 

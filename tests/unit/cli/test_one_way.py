@@ -70,7 +70,7 @@ def test_every_list_of_hosts_takes_spaces_and_commas(hosts):
             assert words == [*arguments, option, "a", option, "b"], name
 
 
-def test_no_hint_of_another_command_installs_a_second_timer():
+def test_no_hint_names_a_backup_schedule_that_would_be_refused():
     for place, command in command_parser.every_command():
-        if command.verb == "backup schedule" and "cli/backup/schedule.py" not in place:
+        if command.verb == "backup schedule":
             assert {"--on-members", "--remove"} & set(command.words), place

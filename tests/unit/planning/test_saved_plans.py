@@ -172,19 +172,25 @@ def test_a_plan_file_with_unexpected_content_is_refused(change: Any) -> None:
         plan_from_document(document)
 
 
+RENEWAL = "replaces the present certificate"
+
+
 @pytest.mark.parametrize(
     ("then", "now", "same"),
     [
         ("changed", "changed, was 0644 root", False),
         ("was 0644 etcd, becomes 0600 root", "was 0666 etcd, becomes 0600 root", False),
-        ("made anew", "new", False),
-        ("made anew", "replaced", True),
-        ("made anew: it ends soon", "replaces the present certificate, because it expires", True),
-        ("changed: /a.crt is another one", "changed: /a.crt", True),
-        ("changed: /a.crt is another one", "changed: /b.crt", False),
+        ("replaced", "new", False),
+        ("changed: /a.crt", "changed: /b.crt", False),
+        (
+            f"{RENEWAL}, because it expires in 9 days",
+            f"{RENEWAL}, because it expires in 8 days",
+            True,
+        ),
+        (f"{RENEWAL}, because it expires in 9 days", "new", False),
     ],
 )
-def test_a_file_may_be_described_in_other_words_but_must_not_have_changed(then, now, same):
+def test_the_reason_for_a_new_file_may_differ_but_not_what_happens_to_it(then, now, same):
     saved, new = (
         Plan("prod", Membership.from_states({}), (), changes=(FileChange("a", "/f", what),))
         for what in (then, now)

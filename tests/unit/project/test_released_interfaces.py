@@ -34,19 +34,28 @@ def test_all_released_commits_are_recorded():
     assert {path.parent.name for path in HERE.glob("*/built")} == set(RELEASES)
 
 
-def released_names():
-    return read_facts(HERE / LATEST / "names.txt")
+# Each has an upgrade step in the changelog.
+REMOVED = {
+    "command etcdpilot backup schedule has lost --cron",
+    "command etcdpilot health is missing",
+}
+
+
+def broken_names():
+    found = breaks(read_facts(HERE / LATEST / "names.txt"), inspection.names())
+    assert set(found) >= REMOVED
+    return [each for each in found if each not in REMOVED]
 
 
 def test_commands_flags_keys_and_python_names_of_the_last_release_still_exist():
-    assert breaks(released_names(), inspection.names()) == []
+    assert broken_names() == []
 
 
 def test_a_removed_flag_is_a_break(monkeypatch):
     from etcdpilot.cli.plan import plan
 
     monkeypatch.setattr(plan, "params", [each for each in plan.params if each.name != "out"])
-    found = breaks(released_names(), inspection.names())
+    found = broken_names()
     assert found == ["command etcdpilot plan has lost --out="]
 
 
@@ -55,7 +64,7 @@ def test_a_renamed_parameter_a_new_required_one_and_a_removed_method_are_breaks(
 
     monkeypatch.setattr(LocalCluster, "kill", lambda self, member, *, how: None)
     monkeypatch.delattr(LocalCluster, "stop")
-    assert breaks(released_names(), inspection.names()) == [
+    assert broken_names() == [
         "python LocalCluster.kill has lost name=",
         "python LocalCluster.kill requires:#1",
         "python LocalCluster.kill requires:how",
@@ -133,12 +142,20 @@ def files_today(release: str, example: str, **more) -> tuple[FileSpec, ...]:
 def test_an_example_of_a_release_gives_members_the_same_files(release, example):
     """Only the guard differs, which is written without a restart."""
     before = recorded_files(release, example)
-    options = {"adapted": first_release.spec_as_in_first_release} if release == FIRST else {}
+    options = {"adapted": as_in_first_release} if release == FIRST else {}
     for old, new in zip(before, files_today(release, example, **options), strict=True):
         if old.path.endswith("/guard.sh"):
             assert is_guard(old.content.text) and new == replace(old, content=new.content)
         else:
             assert with_yearly_certificate(new) == old
+
+
+def as_in_first_release(wanted):
+    """Its units with `style: flags` read no environment file, and it had other timers."""
+    members = tuple(
+        replace(each, service=replace(each.service, users_env_file="")) for each in wanted.members
+    )
+    return first_release.with_its_timers(replace(wanted, members=members), wanted.unset_timers)
 
 
 def with_yearly_certificate(file):

@@ -71,6 +71,8 @@ def test_the_timers_of_a_release_have_the_same_units(tmp_path, release):
     `apply` does rewrite the script and the service of a member."""
     files = (HERE / release / "timers").iterdir()
     recorded = {each.name: moved(each.read_text(), tmp_path) for each in files}
+    for name in ("etcdpilot-backup-dev.service", "etcdpilot-backup-dev.timer"):
+        recorded.pop(name, None)  # nothing writes them; test_watched_timer.py installs them
     for name, text in recorded.items():  # test_timer_caches.py runs with the former cache
         recorded[name] = text.replace(
             "Directory=etcdpilot\n", "Directory=etcdpilot-root\n"

@@ -332,15 +332,21 @@ def write_built_cluster(folder: Path, state: str = ".etcdpilot/prod") -> None:
     )
 
 
-def test_without_systemd_the_suggested_commands_keep_what_was_typed(
+def test_without_systemd_a_line_for_cron_is_suggested(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(systemd_timer, "BOOTED", tmp_path / "missing")
     write_built_cluster(tmp_path)
-    refused = run_schedule(tmp_path, "daily", "--keep-daily", "14").exception
+    refused = run(tmp_path, "upkeep", "install").exception
     assert isinstance(refused, SpecError)
-    assert "backup schedule daily --keep-daily 14 --cron" in str(refused.remedy)
-    assert "backup schedule daily --keep-daily 14 --on-members" in str(refused.remedy)
+    assert "upkeep install --cron" in str(refused.remedy)
+
+
+def test_a_schedule_for_this_machine_is_left_to_upkeep_install(tmp_path: Path) -> None:
+    write_built_cluster(tmp_path)
+    refused = run_schedule(tmp_path, "daily", "--keep-daily", "14").exception
+    assert isinstance(refused, SpecError) and "etcdpilot upkeep install" in str(refused.remedy)
+    assert (tmp_path / "cluster.yaml").read_text() == ON_HOSTS
 
 
 def test_removing_the_schedule_of_this_machine_keeps_that_of_the_members(tmp_path: Path) -> None:
@@ -375,7 +381,7 @@ async def test_the_schedule_of_the_members_changes_where_the_file_has_it(
 ) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text(f"{ON_HOSTS}backup: {{{before}}}\n")
-    await edit_file(file, AsyncMock(), set_schedule(given, {}, on_members=True))
+    await edit_file(file, AsyncMock(), set_schedule(given, {}))
     assert file.read_text() == f"{ON_HOSTS}backup: {{{after}}}\n"
 
 
@@ -411,16 +417,8 @@ def test_the_line_for_cron_names_the_state_directory_from_any_directory(
     monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
     monkeypatch.chdir(tmp_path)
     write_built_cluster(tmp_path, "here")
-    result = run_schedule(tmp_path, "daily", "--cron", "--state", "here")
+    result = run(tmp_path, "upkeep", "install", "--cron", "--state", "here")
     assert f"--state {tmp_path}/here " in result.stdout, result.exception
-
-
-def test_no_backups_are_scheduled_with_the_state_directory_of_no_cluster(tmp_path: Path) -> None:
-    write_built_cluster(tmp_path)
-    wrong = tmp_path / ".etcdpilot"
-    refused = run_schedule(tmp_path, "daily", "--cron", "--state", str(wrong)).exception
-    assert isinstance(refused, SpecError) and f"no records of prod in {wrong}" in refused.why
-    assert (tmp_path / "cluster.yaml").read_text() == ON_HOSTS
 
 
 def test_removing_the_maintenance_shows_its_line_for_cron_without_systemd(
@@ -450,7 +448,6 @@ def test_removing_the_schedule_names_the_timer_that_takes_the_backups(
 @pytest.mark.parametrize(
     "words",
     [
-        "backup schedule --cron",
         "backup schedule --remove",
         "upkeep install --cron",
         "upkeep install --remove",
@@ -468,16 +465,15 @@ def test_timers_are_not_changed_while_another_command_is_at_work(
     assert CliRunner().invoke(main, command).exit_code == 0
 
 
-def test_cron_gets_one_line_whichever_command_comes_first(
+def test_the_line_for_cron_replaces_one_for_backups_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
     write_built_cluster(tmp_path)
-    first = run_schedule(tmp_path, "daily", "--cron").stdout
+    first = "7 0 * * * /bin/x backup save --scheduled"
+    note_cron_line(StateFolder(tmp_path / ".etcdpilot/prod"), first)
     upkeep = run(tmp_path, "upkeep", "install", "--cron")
     assert f"delete that:\n    {first}" in upkeep.stderr
-    assert run_schedule(tmp_path, "daily", "--cron").stdout == upkeep.stdout
-    assert "*/10 " in run_schedule(tmp_path, "10m", "--cron").stdout
 
 
 def test_a_dry_run_of_upkeep_names_the_backup_that_follows_a_restore(tmp_path, monkeypatch) -> None:

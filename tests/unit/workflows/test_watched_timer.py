@@ -33,7 +33,7 @@ from etcdpilot.workflows.timers import jobs, systemd_timer, timer_changes
 from etcdpilot.workflows.upkeep import heartbeat, maintenance, watchdog
 from tests.released.copies import PLACE
 from tests.released.inspection import INSTALLED
-from tests.released.program import HERE, releases_with
+from tests.released.program import HERE, LATEST, releases_with
 
 EXTERNAL = "name: prod\nhosts: {kind: external}\naccess: {endpoints: ['http://127.0.0.1:1']}\n"
 
@@ -135,11 +135,10 @@ def texts_in(folder: Path) -> dict[str, str]:
 # ---- whose it is ----
 
 
-@pytest.mark.parametrize("installer", ["upkeep install", "backup schedule"])
 def test_a_cluster_of_the_same_name_neither_counts_replaces_nor_removes_a_unit(
-    prod, units, tmp_path, installer
+    prod, units, tmp_path
 ):
-    other = Checkout(tmp_path / "100% $other")
+    installer, other = "upkeep install", Checkout(tmp_path / "100% $other")
     for each in (prod, other):
         each.write(more="backup: {stream: true}")
     prod.must(installer)
@@ -164,14 +163,40 @@ def test_a_moved_directory_keeps_its_units_and_a_copy_does_not(prod, units, tmp_
     assert moved.codes() == [] and str(prod.folder) not in str(texts_in(units))
 
 
-@pytest.mark.parametrize("release", releases_with("timers"))
-def test_the_units_of_a_release_are_recognised_and_watched(prod, units, tmp_path, release):
-    paths = {f"{PLACE}/state": prod.root, PLACE: prod.folder, INSTALLED: tmp_path / "etcdpilot"}
-    for file in (HERE / release / "timers").glob("etcdpilot-*"):
+def install_units(release: str, pattern: str, prod: Checkout, units: Path) -> None:
+    program = units.parent / "etcdpilot"
+    paths = {f"{PLACE}/state": prod.root, PLACE: prod.folder, INSTALLED: program}
+    for file in (HERE / release / "timers").glob(pattern):
         text = file.read_text()
         for recorded, path in paths.items():
             text = text.replace(str(recorded), str(path))
         (units / file.name).write_text(text)
+
+
+@pytest.mark.parametrize("release", releases_with("timers"))
+@pytest.mark.parametrize("way_out", ["upkeep install", "backup schedule --remove"])
+def test_an_overdue_timer_for_backups_alone_is_replaced_or_removed(prod, units, release, way_out):
+    install_units(release, "etcdpilot-backup-*", prod, units)
+    schedules.note_scheduled_run(StateFolder(prod.root), schedules.JobKind.BACKUP)
+    assert prod.codes(hours=48) == []
+    (finding,) = prod.findings(hours=50)
+    assert finding.rule == "TOOL-020"
+    assert way_out in [" ".join(each.words) for each in finding.remedy.commands]
+    prod.must(way_out)
+    assert not list(units.glob("etcdpilot-backup-*")) and prod.codes() == []
+
+
+def test_a_timer_for_backups_alone_of_another_cluster_is_left_alone(prod, units, tmp_path):
+    install_units(LATEST, "etcdpilot-backup-*", prod, units)
+    before, other = texts_in(units), Checkout(tmp_path / "other")
+    other.must("backup schedule --remove")
+    other.must("upkeep install")
+    assert before.items() < texts_in(units).items()
+
+
+@pytest.mark.parametrize("release", releases_with("timers"))
+def test_the_units_of_a_release_are_recognised_and_watched(prod, units, release):
+    install_units(release, "etcdpilot-*", prod, units)
     prod.write(more="backup: {stream: true}")
     prod.must("upkeep run")
     assert (prod.codes(), prod.codes(hours=4)) == ([], ["TOOL-020"])
@@ -188,7 +213,6 @@ def test_the_units_of_a_release_are_recognised_and_watched(prod, units, tmp_path
     [
         ("upkeep install", 3),
         ("upkeep install --every 6h --cron", 13),
-        ("backup schedule", 49),
         ("upkeep run --scheduled", 49),
     ],
 )

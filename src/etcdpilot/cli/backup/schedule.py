@@ -1,4 +1,4 @@
-"""`backup schedule`: takes backups regularly."""
+"""`backup schedule`: changes when the members take snapshots."""
 
 import asyncio
 from functools import partial
@@ -9,20 +9,20 @@ from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import continue_as_root
 from etcdpilot.console.changing.changes import maintain
 from etcdpilot.console.groups import flag
-from etcdpilot.console.results.timers import print_installed, print_removed
+from etcdpilot.console.results.timers import print_removed
 from etcdpilot.console.selecting.cluster_selection import read
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting.options import KEEP
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.units import plural
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.command()
 @click.argument("when", metavar="[SCHEDULE]", required=False)
 @shared(FILE)
 @KEEP
-@flag("--cron", help="Print a line for crontab; install nothing.")
 @flag(
     "--on-members",
     "on_members",
@@ -33,7 +33,6 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster, requir
 def schedule(
     call: Invocation,
     when: str | None,
-    cron: bool,
     on_members: bool,
     removing: bool,
     **numbers: int,
@@ -45,47 +44,26 @@ def schedule(
     are written into the cluster file. Members that etcdpilot has installed take a daily snapshot
     without this command, and keep 7 days and 12 months. Adopted ones need it.
 
-    Without --on-members, this machine gets a timer for backups alone, unless it has that of
-    `upkeep install`.
+    With --remove alone, it removes this machine's timer for backups alone, if an earlier release
+    has installed one.
     """
-    chosen, when = call.select_cluster(needs_hosts=on_members), when or ""
-    keep = {rule: number for rule, number in numbers.items() if number}
-    if removing:
-        (remove_from_members if on_members else remove_here)(call, chosen)
-    elif on_members:
-        install_on_members(call, chosen, when, keep)
-    else:
-        install_here(call, chosen, when, keep, cron=cron)
-
-
-def install_here(
-    call: Invocation, chosen: SelectedCluster, when: str, keep: dict[str, int], *, cron: bool
-) -> None:
-    from etcdpilot.workflows.backup.backup_schedule import schedule_edit
-    from etcdpilot.workflows.context.backup_stores import store_of
-    from etcdpilot.workflows.timers.jobs import backup_job
-    from etcdpilot.workflows.timers.systemd_timer import require_systemd
-    from etcdpilot.workflows.timers.timer_changes import install_timer
-
-    edit = schedule_edit(chosen.wanted, when, keep, on_members=False)
-    require_records(chosen, "No backups can be taken yet.")
-    if not (cron or call.dry_run):
-        kept = [word for rule, number in keep.items() for word in (f"--keep-{rule}", number)]
-        again = Command("backup schedule {}", [when] if when else []).plus("{}", kept)
-        require_systemd(again, on_hosts=chosen.wanted.abilities.has_timers)
-        continue_as_root(
-            Remedy("Or print a line for your crontab:", again.plus("--cron")), yes=call.yes
+    if not (on_members or removing):
+        raise SpecError(
+            "backup schedule needs --on-members or --remove.",
+            remedy=Remedy(
+                "For backups from this machine, set `backup.schedule` and `backup.keep` in the "
+                "cluster file, and install the timer:",
+                Command("upkeep install"),
+            ),
         )
-    job = backup_job(chosen, when)
-    done = asyncio.run(install_timer(chosen, job, edit, cron=cron, sets_keep=bool(keep)))
-    if done.edited:
-        click.echo(f"  wrote the schedule into {chosen.file}", err=True)
-    if not keep and (chosen.wanted.backup is None or chosen.wanted.backup.keep is None):
-        say("! No backup is deleted. To delete old ones, set and apply `backup.keep`.", err=True)
-    print_installed(call, done)
-    if done.installed:
-        place = store_of(chosen.wanted, chosen.state.absolute()).url.removeprefix("file://")
-        say(f"  The backups go to {place}")
+    chosen = call.select_cluster(needs_hosts=on_members)
+    keep = {rule: number for rule, number in numbers.items() if number}
+    if not on_members:
+        remove_here(call, chosen)
+    elif removing:
+        remove_from_members(call, chosen)
+    else:
+        install_on_members(call, chosen, when or "", keep)
 
 
 def remove_here(call: Invocation, chosen: SelectedCluster) -> None:

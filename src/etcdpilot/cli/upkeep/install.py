@@ -87,7 +87,7 @@ def install(
     then also installs the exporter, a service that runs `monitor export` for Prometheus.
 
     It checks that the timer can log in to the hosts and write to the backup store. The timer has
-    no SSH agent and no terminal. Replaces the timer of `backup schedule`. If the cluster file has
+    no SSH agent and no terminal. Replaces a timer for backups alone. If the cluster file has
     `backup.stream`, this also installs a service that runs `backup stream`. If `upkeep.notify` is
     new or has changed, a test message is sent as the timer would send it.
     """

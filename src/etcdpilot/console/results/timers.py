@@ -49,13 +49,9 @@ def print_installed(call: Invocation, done: TimerChange, **more: object) -> None
         click.echo(done.cron_line)
     if done.earlier_line not in ("", done.cron_line):
         say(f"It replaces this line, so delete that:\n    {done.earlier_line}", err=True)
-    if done.covered_by:
-        click.echo(
-            f"{mark(True)} {done.covered_by}.timer takes the backups already, as `backup.schedule` in the cluster file says."
-        )
     if done.removed:
         click.echo(
-            "The new timer also takes the backups, so the timer of `backup schedule` is removed:"
+            "The new timer also takes the backups, so the timer for backups alone is removed:"
         )
         click.echo("\n".join(f"  removed {file}" for file in done.removed))
     if done.installed:

@@ -14,22 +14,14 @@ from typing import Any
 from etcdpilot.model.advice import mention
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.plans.plans import Plan, PlannedStep, RetentionCut
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, Text
+from etcdpilot.model.spec.files import FileSpec, LeafCertificate, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
-from etcdpilot.model.steps.steps import KeepCopy, Step, WriteFiles, with_each_file
+from etcdpilot.model.steps.steps import KeepCopy, Step, with_each_file
 
 VERSION = 1
 FORMAT = "etcdpilot plan"
 MAY_BE_HIDDEN = re.compile(
     r"((?:token|password|secret|discovery|ctl_user)[\w-]*=).*", re.IGNORECASE
-)
-OTHER_CAS = "changed: the trusted CAs"
-# How stored plans of the releases say the same about a file. All else must be equal.
-SYNONYMS = (
-    (r"(made anew:|replaces the present certificate,) .*", "certificate"),
-    (r"made anew", "replaced"),
-    (r"changed: the (authorities are others|trusted certificate authorities)", OTHER_CAS),
-    (r"(changed: .*) is another one", r"\1"),
 )
 
 
@@ -63,7 +55,7 @@ def files_in(document: dict[str, Any]) -> dict[str, str]:
 def change_in(document: dict[str, Any]) -> AutomaticChange | None:
     """Return the change that `upkeep run` proposed in a saved plan, or None for a plan of `apply`.
 
-    Raises ValueError if another release wrote it.
+    Raises ValueError if it cannot be read.
     """
     stored = document.get("change")
     return None if stored is None else decode(AutomaticChange, stored)
@@ -82,7 +74,7 @@ def plan_from_document(document: object) -> Plan:
 
 
 def with_codes(stored: Any) -> Any:
-    """Give a code to each refusal of a stored plan. Earlier releases wrote only `invariant`."""
+    """Give a code to each refusal of a stored plan. It is stored with an `invariant` too."""
 
     def with_code(refusal: Any) -> Any:
         """Give a stored refusal a `code` in place of its `invariant`, unless it has one."""
@@ -131,7 +123,7 @@ def first_difference(saved: Plan, now: Plan) -> str:
         return f"it had {len(saved.steps)} steps, and now there are {len(now.steps)}"
     if comparable_file_changes(saved) != comparable_file_changes(now):
         return "files on the hosts have changed"
-    if refusals_without_codes(saved) != refusals_without_codes(now):
+    if saved.refusals != now.refusals:
         return "the reasons why it cannot be carried out have changed"
     return further_deletion(saved.retention or RetentionCut(()), now.retention or RetentionCut(()))
 
@@ -158,41 +150,18 @@ def without_copies(plan: Plan) -> Plan:
     )
 
 
-def refusals_without_codes(plan: Plan) -> list[tuple[object, ...]]:
-    """Return the plan's refusals for a comparison, without the codes that old plans lack."""
-    return [(each.what, each.why, each.remedy, each.members) for each in plan.refusals]
-
-
 def comparable_file_changes(plan: Plan) -> list[tuple[object, ...]]:
-    """Return the plan's file changes in a form that is the same in all releases of etcdpilot.
+    """Return what must be equal in the file changes of a saved and a new plan.
 
-    Releases differ in their words, in the two titles of a diff, and in the values that they hide.
+    That leaves out the reason for a new certificate, which names the time that is left, the two
+    titles of a diff, and the values that it may hide.
     """
-    written: dict[tuple[str, str], FileSpec] = {}
-    for planned in plan.steps:
-        if isinstance(planned.step, WriteFiles):
-            for member, files in planned.step.files:
-                written |= {(member, file.path): file for file in files}
-
     changes: list[tuple[object, ...]] = []
     for change in plan.changes:
-        what = in_present_words(change.what, written.get((change.member, change.path)))
+        what = change.what.partition(", because ")[0]
         diff = [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]]
         changes.append((change.member, change.path, what, diff))
     return changes
-
-
-def in_present_words(what: str, file: FileSpec | None) -> str:
-    """Normalize the description of a file change, which earlier releases worded differently."""
-    if file is not None and not file.owner:  # the first release names the owner of local files
-        if what.startswith(f"changed, was {file.mode:04o} "):
-            return "changed"
-        if what.startswith(f"was {file.mode:04o} "):
-            return OTHER_CAS if isinstance(file.content, AuthorityBundle) else "replaced"
-    for words, meaning in SYNONYMS:
-        if match := re.fullmatch(words, what):
-            return match.expand(meaning)
-    return what
 
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:

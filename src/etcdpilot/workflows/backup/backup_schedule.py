@@ -62,18 +62,18 @@ async def schedule_on_members(context: ClusterContext, *, remove: bool = False) 
     return schedule_plan(inputs, access_control=await has_access_control(context))
 
 
-def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) -> Edit:
-    """Write into the cluster file how often backups are taken, and which ones stay. What is empty
-    stays as it is."""
+def set_schedule(schedule: str, keep: Mapping[str, int]) -> Edit:
+    """Write into the cluster file how often the members take snapshots, and which ones stay. What
+    is empty stays as it is."""
 
     async def edit(file: CurrentFile) -> str:
         text, before = file.text, file.wanted.backup
         of_members = (read_document(text).get("backup") or {}).get("on-members")
         named = plain_schedule(schedule or (before.schedule if before else DAILY))
         settings: dict[str, Setting] = {}
-        if on_members and not isinstance(of_members, dict):  # also `true` or `false`
+        if not isinstance(of_members, dict):  # also `true` or `false`
             settings["on-members"] = {"schedule": named}
-        elif not (on_members and "schedule" in (of_members or {})):
+        elif "schedule" not in of_members:
             settings["schedule"] = named
         elif schedule:
             text = set_value(text, ("backup", "on-members", "schedule"), named, file.place)
@@ -192,21 +192,19 @@ def require_schedule(schedule: str) -> None:
         raise SpecError(f"{error}.") from None
 
 
-def schedule_edit(
-    wanted: ClusterSpec, schedule: str, keep: Mapping[str, int], *, on_members: bool
-) -> Edit | None:
+def schedule_edit(wanted: ClusterSpec, schedule: str, keep: Mapping[str, int]) -> Edit | None:
     """What to write into the cluster file, if it does not say it yet."""
     settings = wanted.backup
-    is_known = settings is not None and (settings.on_members if on_members else settings).scheduled
+    is_known = settings is not None and settings.on_members.scheduled
     if is_known and not schedule and not keep:
         return None
     require_schedule(schedule or DAILY)
-    return set_schedule(schedule, keep, on_members=on_members)
+    return set_schedule(schedule, keep)
 
 
 def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, int]) -> Change:
     """Install timers for backups on the hosts."""
-    edit = schedule_edit(wanted, schedule, keep, on_members=True)
+    edit = schedule_edit(wanted, schedule, keep)
     require_timers(wanted)
 
     async def note(context: LockedContext, outcome: ChangeOutcome) -> None:

@@ -17,12 +17,11 @@ from etcdpilot.model.errors import Problem, Refused, SpecError, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.cluster import ClusterSpec, FileText
-from etcdpilot.rendering import first_release
 from etcdpilot.state.adoptions import adopted_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.generations import kept_file
 from etcdpilot.workflows.change.applied_retention import recorded_file, with_agreed_timers
-from etcdpilot.workflows.change.interface import Change, CurrentFile, Origin
+from etcdpilot.workflows.change.interface import Change, CurrentFile
 from etcdpilot.workflows.change.outdated_copies import digest_of, outdated_first
 from etcdpilot.workflows.change.purposes import every_edit
 from etcdpilot.workflows.context import cluster_context, cluster_file
@@ -133,8 +132,6 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
         await require_consent_of_resource(wanted, change.command, edits=text != before)
     if not change.applies_retention:
         wanted = with_agreed_timers(wanted, state)
-    if change.origin is Origin.FIRST_RELEASE:
-        wanted = first_release.spec_as_in_first_release(wanted)
     file = EditedFile(path, before, text, wanted, warnings, wanted_before, on_disk, basis)
     file.to_write(text)  # a conflict is refused before the user is asked
     return file

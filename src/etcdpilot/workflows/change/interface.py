@@ -70,7 +70,6 @@ class Origin(Enum):
 
     USER = auto()
     UPKEEP = auto()  # the journal names `upkeep run` instead of a user
-    FIRST_RELEASE = auto()  # a plan that it has saved: the cluster file is read as it read it
 
 
 def record_nothing(context: ClusterContext) -> None:

@@ -125,11 +125,12 @@ class WatchedTimer:
     def installation(self) -> Command:
         """Return the command that installs the timer again, with `--cron` if cron ran it.
 
-        It repeats the `--every` that the user chose for upkeep, unless that is too slow.
+        It repeats the `--every` that the user chose for upkeep, unless that is too slow. The new
+        timer also replaces one for backups alone.
         """
         from etcdpilot.planning.commands.maintenance import default_schedule
 
-        command = Command.recorded(self.kind.installer)
+        command = Command.recorded("upkeep install")
         is_chosen = self.runs.schedule not in ("hourly", default_schedule(self.wanted))
         if self.kind is JobKind.UPKEEP and is_chosen and not self.is_too_slow:
             command = command.option("--every", self.runs.schedule)
@@ -280,7 +281,7 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
         steps = Remedy(f"Check it and start it again{where}:", timer.installation)
     if job and job.unit:
         steps += "\nIts log: " + Command.shell("sudo journalctl -u {}.service", job.unit)
-    removal = Command.recorded(timer.kind.installer).plus("--remove")
+    removal = Command.recorded(timer.kind.remover).plus("--remove")
     remedy = Remedy(steps, "If it was stopped on purpose: " + removal)
     was_only_printed = bool(timer.cron_line) and runs.last_run is None and job is None
     severity = Severity.WARNING if was_only_printed else Severity.ERROR

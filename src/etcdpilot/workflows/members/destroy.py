@@ -253,7 +253,7 @@ def leave_store(root: Path) -> tuple[Command, ...]:
 
 def timers_of(state: StateFolder) -> tuple[tuple[str, str], ...]:
     jobs = (own_job(kind, state) for kind in (JobKind.BACKUP, JobKind.UPKEEP))
-    return tuple((job.unit, job.kind.installer) for job in jobs if job)
+    return tuple((job.unit, job.kind.remover) for job in jobs if job)
 
 
 def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:

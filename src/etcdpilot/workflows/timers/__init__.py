@@ -1,1 +1,1 @@
-"""Timers on this machine, for `backup schedule` and `upkeep install`: with systemd or cron."""
+"""Timers on this machine, for `upkeep install`: with systemd or cron."""

@@ -12,7 +12,7 @@ from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.addresses import PROXIES
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.backups import DAILY, plain_schedule
+from etcdpilot.model.spec.backups import plain_schedule
 from etcdpilot.planning.commands.maintenance import default_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
@@ -27,6 +27,8 @@ from etcdpilot.workflows.context.timer_folders import (
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import is_secret, store_variables
 from etcdpilot.workflows.timers.systemd_timer import CRON_PATH
+
+SCHEDULED_RUN = ("upkeep", "run", "--scheduled")
 
 
 def require_password_file(chosen: SelectedCluster) -> None:
@@ -150,20 +152,20 @@ def writable(chosen: SelectedCluster) -> list[str]:
     return list(dict.fromkeys(folders))
 
 
-def backup_job(chosen: SelectedCluster, schedule: str) -> Job:
-    """`backup save` on this schedule, or else on that of the cluster file."""
-    settings = chosen.wanted.backup
-    schedule = schedule or (settings.schedule if settings else DAILY)
-    return job_for(chosen, JobKind.BACKUP, ("backup", "save"), schedule)
-
-
 def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
     schedule = schedule or default_schedule(chosen.wanted)
-    job = job_for(chosen, JobKind.UPKEEP, ("upkeep", "run"), schedule)
+    require_schedule(schedule)
+    require_password_file(chosen)
+    require_named_kubernetes(chosen)
+    file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
     notify = chosen.wanted.upkeep.notify if chosen.wanted.upkeep else None
-    return replace(
-        job,
-        user=job.user or "root",  # systemd sets HOME, where SSH keys are, only for a named user
+    return Job(
+        unit=unit_name(JobKind.UPKEEP, chosen.wanted.name, StateFolder(chosen.state)),
+        cluster=chosen.wanted.name,
+        command=(systemd_timer.own_command(), "-f", file, "--state", state, *SCHEDULED_RUN),
+        schedule=plain_schedule(schedule),
+        # systemd sets HOME, where SSH keys are, only for a named user.
+        user=systemd_timer.owner_of(chosen.state) or "root",
         purpose="Maintenance",
         writer="upkeep install",
         writable=tuple(writable(chosen)),
@@ -175,23 +177,8 @@ def stream_job(chosen: SelectedCluster, upkeep: Job) -> Job | None:
     """The service beside that timer, if the cluster file asks for it."""
     if chosen.wanted.backup is None or chosen.wanted.backup.stream is None:
         return None
-    command = (*upkeep.command[: -len(("upkeep", "run", "--scheduled"))], "backup", "stream")
+    command = (*upkeep.command[: -len(SCHEDULED_RUN)], "backup", "stream")
     unit = unit_name(JobKind.STREAM, upkeep.cluster, StateFolder(chosen.state))
     return replace(
         upkeep, unit=unit, command=command, schedule="", purpose="Continuous backup", notify=""
-    )
-
-
-def job_for(chosen: SelectedCluster, kind: JobKind, words: tuple[str, ...], schedule: str) -> Job:
-    require_schedule(schedule)
-    schedule = plain_schedule(schedule)
-    require_password_file(chosen)
-    require_named_kubernetes(chosen)
-    file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
-    return Job(
-        unit=unit_name(kind, chosen.wanted.name, StateFolder(chosen.state)),
-        cluster=chosen.wanted.name,
-        command=(systemd_timer.own_command(), "-f", file, "--state", state, *words, "--scheduled"),
-        schedule=schedule,
-        user=systemd_timer.owner_of(chosen.state),
     )

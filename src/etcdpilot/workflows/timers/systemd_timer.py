@@ -130,19 +130,13 @@ def has_systemd() -> bool:
     return BOOTED.is_dir() and shutil.which("systemctl") is not None
 
 
-def require_systemd(command: Command, *, on_hosts: bool = False) -> None:
-    """`command`: the one that installs the timer. `on_hosts`: the hosts of the members can have
-    timers instead."""
+def require_systemd(command: Command) -> None:
+    """`command`: the one that installs the timer."""
     if not has_systemd():
-        members = Remedy("Or let the members take the backups:", command.plus("--on-members"))
         raise SpecError(
             "This machine does not run systemd, so a timer cannot be installed.",
             why=f"{BOOTED} is missing.",
-            remedy=Remedy(
-                "Print a crontab entry instead:",
-                command.plus("--cron"),
-                members if on_hosts else None,
-            ),
+            remedy=Remedy("Print a crontab entry instead:", command.plus("--cron")),
         )
 
 

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from etcdpilot.files.sudo import caller_in, give_to
-from etcdpilot.model.state.retention import KEEP
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.state.directory import StateFolder
@@ -20,15 +19,12 @@ from etcdpilot.state.schedules import (
     note_installation,
     own_job,
 )
-from etcdpilot.workflows.backup.backup_schedule import edit_file, end_schedule_in
-from etcdpilot.workflows.change.applied_file import apply_retention
-from etcdpilot.workflows.change.interface import Edit
-from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.backup.backup_schedule import end_schedule_in
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.exporter_service import export_job, wait_until_listening
-from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job, upkeep_job
+from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job
 from etcdpilot.workflows.timers.message_test import MessageTest
 from etcdpilot.workflows.timers.store_access import require_store_credentials
 from etcdpilot.workflows.timers.systemd_timer import Installed
@@ -65,42 +61,28 @@ async def try_out(chosen: SelectedCluster, job: Job) -> str:
 
 
 async def install_timer(
-    chosen: SelectedCluster,
-    job: Job,
-    edit: Edit | None = None,
-    *,
-    cron: bool,
-    sets_keep: bool = False,
-    exporter: str = "",
+    chosen: SelectedCluster, job: Job, *, cron: bool, exporter: str = ""
 ) -> TimerChange:
-    """With `cron`, the line is only recorded: `status` repeats it until it has started a run. The
-    timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`.
-    `sets_keep`: the user has typed the `backup.keep` of `edit`, so it counts as applied.
+    """Install the timer of `upkeep install`. It replaces a timer for backups alone.
+
+    With `cron`, the line is only recorded: `status` repeats it until it has started a run.
     `exporter`: the address of the service for `monitor export`; empty for none."""
-    kind = JobKind.UPKEEP if job.writer == JobKind.UPKEEP.installer else JobKind.BACKUP
     line = cron_text(chosen, job) if cron else ""
     end_if_dry(dry_run_text(chosen, job, line, exporter))
     await require_store_credentials(chosen.wanted, chosen.state)
     with locked(StateFolder(chosen.state), job.writer, SystemClock().now()) as state:
-        edited = edit is not None and await edit_file(chosen.file, state, edit)
-        if sets_keep:
-            apply_retention(state, chosen.file, (KEEP,))
         if cron:
-            done = record_cron_line(chosen, state, kind, line)
-            return replace(done, edited=edited, exporter_address=exporter)
-        if kind is JobKind.BACKUP and (upkeep := own_job(JobKind.UPKEEP, state)):
-            return TimerChange(edited, covered_by=upkeep.unit)
-        if not job.user:
-            require_files_of_root(chosen, job.writer)
+            return replace(record_cron_line(chosen, state, line), exporter_address=exporter)
         job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
-        installed = systemd_timer.install(job, variables)
-        done = TimerChange(edited, installed=installed, namesake=namesake(kind, job.cluster, state))
-        if kind is JobKind.UPKEEP:
-            done = replace(done, removed=remove_own(JobKind.BACKUP, state))
-            done = with_recorder(done, chosen, job)
-            done = with_exporter(done, chosen, job, exporter) if exporter else done
+        done = TimerChange(
+            installed=systemd_timer.install(job, variables),
+            namesake=namesake(JobKind.UPKEEP, job.cluster, state),
+            removed=remove_own(JobKind.BACKUP, state),
+        )
+        done = with_recorder(done, chosen, job)
+        done = with_exporter(done, chosen, job, exporter) if exporter else done
         # Last, because the units of a state directory that was moved are found by its former place.
-        note_installation(state, kind, job.schedule, cron=False)
+        note_installation(state, job.schedule, cron=False)
     if done.exporter is not None:
         wait_until_listening(done.exporter.timer, exporter)
     return done
@@ -110,8 +92,7 @@ def dry_run_text(chosen: SelectedCluster, job: Job, cron_line: str, exporter: st
     if cron_line:
         return cron_line
     lines = [f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}"]
-    services = [stream_job(chosen, job) if job.writer == JobKind.UPKEEP.installer else None]
-    services.append(export_job(chosen, job, exporter) if exporter else None)
+    services = [stream_job(chosen, job), export_job(chosen, job, exporter) if exporter else None]
     for service in filter(None, services):
         lines.append(f"Would install {service.unit}.service: {' '.join(service.command)}")
     return "\n".join(lines)
@@ -129,20 +110,14 @@ def with_exporter(
     return replace(done, exporter=installed, exporter_address=address)
 
 
-def record_cron_line(
-    chosen: SelectedCluster, state: StateFolder, kind: JobKind, line: str
-) -> TimerChange:
-    """Record the one line of this cluster. If that runs the maintenance, it goes on doing so."""
+def record_cron_line(chosen: SelectedCluster, state: StateFolder, line: str) -> TimerChange:
+    """Record the one line of this cluster, in place of an earlier one."""
     earlier = state.read(SCHEDULES).cron_line
-    if kind is JobKind.BACKUP and " upkeep run " in earlier:
-        current = replace(chosen, wanted=read_file(chosen.file)[0])
-        line = cron_text(current, upkeep_job(current, None))
     note_cron_line(state, line)
     if job := cron_job(line):
-        note_installation(state, job.kind, job.schedule, cron=True)
+        note_installation(state, job.schedule, cron=True)
     streams = chosen.wanted.backup is not None and chosen.wanted.backup.stream is not None
-    lacks_recorder = kind is JobKind.UPKEEP and streams
-    return TimerChange(cron_line=line, lacks_recorder=lacks_recorder, earlier_line=earlier)
+    return TimerChange(cron_line=line, lacks_recorder=streams, earlier_line=earlier)
 
 
 def remove_own(kind: JobKind, state: StateFolder) -> tuple[str, ...]:
@@ -161,7 +136,7 @@ def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> Ti
 async def remove_timer(
     chosen: SelectedCluster, become_root: Callable[[], None], *, of_backups: bool
 ) -> TimerChange:
-    """Remove that of `backup schedule`, or of `upkeep install`, and expect no more runs."""
+    """Remove the timer for backups alone, or that of `upkeep install`, and expect no more runs."""
     kind = JobKind.BACKUP if of_backups else JobKind.UPKEEP
     kinds = (kind,) if of_backups else (JobKind.EXPORT, JobKind.STREAM, kind)
     records = StateFolder(chosen.state)
@@ -169,7 +144,7 @@ async def remove_timer(
     end_if_dry(f"Would remove {' and '.join(titles) or 'no unit'}, and forget any crontab entry.")
     if titles:
         become_root()
-    with locked(records, kind.installer, SystemClock().now()) as state:
+    with locked(records, kind.remover, SystemClock().now()) as state:
         line = state.read(SCHEDULES).cron_line
         if line:
             note_cron_line(state, "")
