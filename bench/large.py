@@ -8,7 +8,7 @@ the pause of one member counts even if the others go on. `--cold` takes the data
 page cache before each command (Linux 5.10, as root), as on hosts with little memory.
 
 4096 MiB need about 45 GB of disk. From that size on, `kv ls` and the comparison of the members
-(`health`) have budgets in times of `etcdctl snapshot save`. Writes may pause for two seconds.
+have budgets in times of `etcdctl snapshot save`. Writes may pause for two seconds.
 `restore` stops the cluster, so its pause has no limit. `repair` replaces a follower that has lost
 its data, while the others get writes. Backups go to the members' disk.
 
@@ -63,7 +63,7 @@ from lab.support.local.snapshot_lab import fill_in_bulk
 LONGEST_PAUSE = Budget(2, "no worse than a leader's crash", "pause of writes")
 BUDGETS = {
     "kv ls": Budget(1.2, "one snapshot, plus printing"),
-    "health": Budget(4, "three snapshots, plus comparing them"),
+    "comparison": Budget(4, "three snapshots, plus comparing them"),
 }
 BUDGETS_FROM = 4096  # MiB
 BETWEEN_WRITES = 0.02
@@ -75,14 +75,14 @@ FEWER_ENTRIES = {"snapshot-catchup-entries": "1000"}
 COMMANDS = {  # the title, and the arguments; the first one is the name for --only
     "status": ("status",),
     "doctor": ("doctor",),
-    "health": ("health",),
+    "comparison": ("doctor", "--compare-data"),
     "kv ls": ("kv", "ls", "/bulk"),
     "backup save": ("backup", "save"),
     "upkeep run, all tasks": ("upkeep", "run"),
     "repair of a lost member": ("repair", "--yes"),
     "restore": ("restore", "bench.db", "--yes"),
 }
-BESIDE_ETCDCTL = ("health", "kv ls", "backup save")
+BESIDE_ETCDCTL = ("comparison", "kv ls", "backup save")
 PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 
 

@@ -26,7 +26,6 @@ STATUS = "endpoint status --cluster"
 COMMANDS = (
     ("status", STATUS),
     ("kv get /bench/key", "get /bench/key"),
-    ("health", "endpoint health --cluster"),
     ("plan", STATUS),
 )
 

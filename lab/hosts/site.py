@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -13,6 +14,7 @@ from lab.hosts.host import Host
 from lab.hosts.laboratory import Lab
 from lab.support.crash_injection import WITH_CRASH
 from lab.support.forking import ETCDPILOT
+from lab.support.paths import HEALTH_CHECK
 
 CRASH_INJECTION = (sys.executable, *WITH_CRASH)
 
@@ -54,10 +56,10 @@ class Site:
         return self.write(text)
 
     def run(
-        self, *words: str, code: int | None = 0, **more: Any
+        self, *words: str, code: int | None = 0, program: Sequence[str] = (ETCDPILOT,), **more: Any
     ) -> subprocess.CompletedProcess[str]:
         """Run `etcdpilot WORDS`. Its exit code must be `code`. None allows any exit code."""
-        done = self.lab.run_etcdpilot([ETCDPILOT, *words], cwd=self.folder, **more)
+        done = self.lab.run_etcdpilot([*program, *words], cwd=self.folder, **more)
         assert code is None or done.returncode == code, (
             f"etcdpilot {words}: {done.returncode}\n{done.stdout}{done.stderr}"
         )
@@ -109,9 +111,12 @@ class Site:
     def ctl(self, *words: str, **more: Any) -> str:
         return self.run("ctl", "--", *words, **more).stdout
 
+    def check_health(self, *selection: str, **more: Any) -> subprocess.CompletedProcess[str]:
+        """Require a healthy cluster, or the exit `code`. See `lab.support.health_check`."""
+        return self.run(*selection, program=HEALTH_CHECK, **more)
+
     def healthy(self) -> bool:
-        found = self.run("health", code=None)
-        return found.returncode == 0 and "healthy, verified" in found.stdout
+        return self.check_health(code=None).returncode == 0
 
     def member(self, name: str) -> Host:
         """The host of a member, if `init` has chosen the names: etcd-0 is on the first host."""

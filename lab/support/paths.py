@@ -1,10 +1,12 @@
 """The folders that tests read."""
 
 import os
+import sys
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 TESTS = ROOT / "tests"
+HEALTH_CHECK = (sys.executable, "-P", str(ROOT / "lab/support/health_check.py"))
 
 
 def cache_folder() -> Path:

@@ -30,7 +30,7 @@ class Broken(Tutorial):
         return done.stdout + done.stderr
 
     def assert_whole(self, *, adopted):
-        self.run("health", *selecting(self.hosts))
+        self.check_health(*selecting(self.hosts))
         kept = self.json_output("kv", "get", "/kept/", "--prefix", *selecting(self.hosts[-1:]))
         assert len(kept["kvs"]) == KEYS
         places = self.folder.glob("state/etcdpilot/adopted/*")

@@ -34,7 +34,7 @@ def test_expired_certificates_of_adopted_members_are_named_and_rescued(three_hos
     assert "expired on" in site.run("upkeep", "run", "--only", "certificates", code=1).stdout
     assert "etcdpilot pki rescue" in site.run("status", "-o", "json", code=1).stdout
     site.run(*findings(site)[0]["commands"][0]["argv"][1:], "--yes")
-    site.run("health")
+    site.check_health()
     assert "nothing expires soon" in site.run("pki", "status").stdout
 
 

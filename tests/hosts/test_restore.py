@@ -122,7 +122,7 @@ def test_half_a_gigabyte_with_leases_and_users_comes_back_key_by_key(
         and found["keys"] == KEYS - 1 + 20 + 3
         and (found["leases"], found["users"]) == (3, 2)
     )
-    assert site.healthy(), "`health` also compares the hashes of the keys of all members"
+    assert site.healthy(), "the check also compares the hashes of the keys of all members"
     # The same data must be there after a recovery from one member, if the others have lost theirs.
     for host in site.lab.hosts[1:]:
         host.run(

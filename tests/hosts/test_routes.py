@@ -54,7 +54,7 @@ def test_a_cluster_is_built_and_repaired_through_a_firewall(site, verdict):
 def test_a_tunnel_does_not_hide_a_port_that_no_client_reaches(site):
     assert "SSH" not in site.init().apply()
     with closed_to_all(site.lab, site.member("etcd-1")):
-        for command in ("status", "health", "doctor", "repair"):
+        for command in ("status", "doctor", "repair"):
             said = shown(site, command, code=1)
             assert "Reaching etcd-1 through SSH" in said and "blocks its client port" in said
 

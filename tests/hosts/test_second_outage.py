@@ -35,7 +35,7 @@ def test_so_does_one_with_logins_and_an_old_release(three_hosts, tmp_path):
     start_a_member_without_a_user(site)
     empty_a_repaired_member_and_a_second_one(site, *ROOT)
     rebuild_from_a_deleted_database(site)
-    site.run("health", *selecting(site.hosts), *ROOT)
+    site.check_health(*selecting(site.hosts), *ROOT)
     for key in ("/kept/0", "between"):
         assert site.etcdctl(f"{shlex.join(ROOT)} get {key} | grep -qx x"), key
 

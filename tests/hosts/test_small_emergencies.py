@@ -108,7 +108,7 @@ def test_the_printed_commands_remove_a_voter_that_never_started(lab, tmp_path, l
     until(lambda: first()["rule"] == "CLU-003", 90)
     lab.hosts[0].run(shell_lines(first()["remedy"]), timeout=200)
 
-    until(lambda: site.run("health", *selection, code=None).returncode == 0, 90)
+    until(lambda: site.check_health(*selection, code=None).returncode == 0, 90)
     assert "value" in site.run("kv", "get", "kept", *selection).stdout
 
 

@@ -91,7 +91,7 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
     assert not any(
         "PRIVATE" in x.read_text() for x in cluster_file.parent.rglob("*") if x.is_file()
     )
-    reader.site.run("-f", str(cluster_file), "health")
+    reader.site.check_health("-f", str(cluster_file))
     reader.follow(*DOCTOR)
 
 

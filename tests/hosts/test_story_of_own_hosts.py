@@ -39,8 +39,7 @@ def test_a_cluster_keeps_its_writes_through_its_whole_life(lab: Lab, tmp_path: P
     reader, ledger = prepare_empty_hosts(lab, tmp_path)
     live_through_all_stages(reader, ledger)
     with only_ssh(lab):
-        health = reader.site.run("health")
-    assert "through SSH" in health.stderr and "healthy, verified" in health.stdout
+        assert "through SSH" in reader.site.check_health().stderr
 
 
 @only_long

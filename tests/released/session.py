@@ -41,7 +41,6 @@ LOOKING = """\
 version
 explain I1
 status
-health
 doctor
 top --no-writes
 journal

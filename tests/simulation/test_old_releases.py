@@ -18,7 +18,7 @@ def releases(user):
 @pytest.mark.parametrize("release", BEFORE_3_5[: None if LONG else 1])
 def test_everyday_commands_need_no_call_that_the_release_lacks(begin, release):
     user = begin(release=release)
-    for command in ("restart", "health", "backup save", "defrag --all", "upkeep run"):
+    for command in ("restart", "doctor --deep", "backup save", "defrag --all", "upkeep run"):
         assert user.type(command).code == 0, user.transcript[-1]
 
 

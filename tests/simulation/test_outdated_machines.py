@@ -101,7 +101,7 @@ def test_a_state_from_before_a_restore_is_named_also_if_hosts_fail(begin, failin
     must(user, "restore latest")
     go_to(user, second)
     verdict = "may be outdated" if failing == 99 else "is outdated"
-    for command in ("repair", "doctor", "status", "health", "member list", "plan", "apply"):
+    for command in ("repair", "doctor", "status", "member list", "plan", "apply"):
         user.world.failed_probe = FailingReads(failing)
         text = " ".join(user.type(command).text.split())
         assert f"on this machine {verdict}" in text and "another cluster" not in text, text

@@ -6,7 +6,6 @@ from __future__ import annotations
 LOOKING = {
     "plan": (),
     "status": (),
-    "health": (),
     "doctor": (),
     "env": (),
     "journal": (),

@@ -43,7 +43,6 @@ SIMULATED = {
     "doctor": ("doctor",),
     "down": ("down",),
     "explain": ("explain I2",),
-    "health": ("health",),
     "journal": ("journal",),
     "logs": ("logs etcd-0",),
     "member add": ("member add etcd-3 192.0.2.13",),

@@ -54,9 +54,9 @@ def wanted_state(
     plan = site.run("-o", "json", "plan", "--exit-code", code=None)
     if plan.returncode:
         yield f"a new plan is not empty (exit code {plan.returncode}): {site.run('plan', code=None).stdout}"
-    health = site.run("health", code=None)
+    health = site.check_health(code=None)
     if health.returncode:
-        yield f"`health` ended with {health.returncode}: {health.stdout}{health.stderr}"
+        yield f"the health check ended with {health.returncode}: {health.stdout}{health.stderr}"
     yield from unexpected(site, stage, names, endpoint)
 
 

@@ -32,7 +32,7 @@ from lab.generators.sequences.sequence import (
     changes,
 )
 from lab.support.load import LoadProcess
-from lab.support.paths import ROOT
+from lab.support.paths import HEALTH_CHECK, ROOT
 from lab.support.programs import LabError
 
 RATE = 10.0  # writes a second
@@ -531,11 +531,11 @@ class Runner:
     def end(self) -> None:
         self.settle()
         deadline = time.monotonic() + 30  # a member that has just started needs a moment
-        while (judged := self.place.run(run_etcdpilot("health"), PATIENCE))[
+        while (judged := self.place.run(list(HEALTH_CHECK), PATIENCE))[
             0
         ] != 0 and time.monotonic() < deadline:
             time.sleep(0.5)
-        self.note(("health",), *judged)
+        self.note(("the health check",), *judged)
         if judged[0] != 0:
             raise Violation(f"the cluster is not healthy:\n{judged[1][-1500:]}")
         self.require_members()

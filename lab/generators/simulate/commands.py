@@ -49,7 +49,7 @@ STOPPING = ("down", "destroy", "restore", "recover quorum", "recover data", "pki
 
 # They write nothing, neither on hosts nor in the user's directory.
 LOOKING = (
-    *("status", "plan", "doctor", "health", "journal", "env", "member list", "pki status"),
+    *("status", "plan", "doctor", "journal", "env", "member list", "pki status"),
     *("backup list", "upkeep status"),
 )
 LOOKING_WHEN_SHARED = ("state history",)

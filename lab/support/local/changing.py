@@ -150,7 +150,7 @@ class Cluster(Folder):
         assert self.states() == dict.fromkeys(names, "voting")
         applied = self.run("apply", "--yes").out
         assert "Nothing to do" in applied, applied
-        self.run("health")
+        self.check_health()
         assert self.run("ctl", "--", "get", "kept").out == "kept\nfrom the beginning\n"
         assert sorted(self.members()) == sorted(names)
 

@@ -8,7 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
@@ -18,6 +18,7 @@ from etcdpilot.hosts.processes import all_processes
 from lab.support import forking
 from lab.support.etcd_versions import usual_etcd
 from lab.support.local.ports import port_range_environment
+from lab.support.paths import HEALTH_CHECK
 
 PATIENCE = 90
 
@@ -59,9 +60,10 @@ class Folder:
         code: int | None = 0,
         env: Mapping[str, str] | None = None,
         patience: float = PATIENCE,
+        program: Sequence[str] = (),
     ) -> Ended:
         done = forking.run(
-            self.command(*arguments),
+            [*program, *arguments] if program else self.command(*arguments),
             cwd=self.path,
             env={**self.environment, **(env or {})},
             stdin=stdin,
@@ -73,6 +75,10 @@ class Folder:
         )
         assert "Traceback" not in ended.err, ended.err
         return ended
+
+    def check_health(self, *selection: str, **more: Any) -> Ended:
+        """Require a healthy cluster, or the exit `code`. See `lab.support.health_check`."""
+        return self.run(*selection, program=HEALTH_CHECK, **more)
 
     def begin(self, *arguments: str, **more: str) -> subprocess.Popen[str]:
         return self.begin_python("-m", "etcdpilot", *arguments, **more)

@@ -91,11 +91,7 @@ SECTIONS = MAIN_SECTIONS | {
         "version": ("cli.version", "Print the version."),
     },
 }
-SHOWN = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
-# Those of earlier releases keep working, but help and completion show only the present way.
-VERBS = SHOWN | {
-    "health": ("cli.health", "Test reading and writing, and compare the data of all members."),
-}
+VERBS = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
 
 
 # Features that add commands to a group of the core: group: modules with a function `add_to`.
@@ -155,7 +151,7 @@ class LazyGroup(SuggestingGroup):
         """Complete commands without importing them. click would import all, to get their help."""
         from click.shell_completion import CompletionItem
 
-        found = [CompletionItem(name, help=text) for name, (_, text) in SHOWN.items()]
+        found = [CompletionItem(name, help=text) for name, (_, text) in VERBS.items()]
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [each for each in found if each.value.startswith(incomplete)] + options
 
@@ -164,7 +160,7 @@ class LazyGroup(SuggestingGroup):
         formatter.write_text("Build and operate highly available etcd clusters.")
         formatter.write_paragraph()
         formatter.write_usage("etcdpilot", "[OPTIONS] COMMAND …")
-        width = max(map(len, (*SHOWN, LIKE_CFSSL[0])))
+        width = max(map(len, (*VERBS, LIKE_CFSSL[0])))
         is_whole = ctx.meta.get(conventions.WHOLE_HELP)
         for title, commands in (SECTIONS if is_whole else MAIN_SECTIONS).items():
             with formatter.section(title):

@@ -11,7 +11,7 @@ GROUPS = frozenset(
     "backup check discovery dns kv member monitor operator pki recover state upkeep".split()  # noqa: SIM905
 )
 TAKE_ENDPOINTS = frozenset(
-    {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
+    {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "kv", "member"}
     | {"logs", "monitor", "pki status", "recover nospace", "recover password", "status", "top"}
     | {"repair", "undo", "backup diff", "backup list", "backup prune", "recover data"}
 )

@@ -103,7 +103,13 @@ def test_a_suspended_holder_loses_the_lock_after_its_time(cluster: ClusterWithDa
 
 def test_the_other_commands_work_from_a_fresh_laptop(cluster: ClusterWithData) -> None:
     fresh = cluster.fresh_laptop()
-    for command in ("backup save", "backup list", "backup verify latest", "backup drill", "health"):
+    for command in (
+        "backup save",
+        "backup list",
+        "backup verify latest",
+        "backup drill",
+        "doctor --deep",
+    ):
         fresh.run(*command.split())
     for command in ("defrag --yes", "upkeep run", "upkeep status", "pki status", "member list"):
         fresh.run(*command.split())

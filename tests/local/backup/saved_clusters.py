@@ -36,6 +36,6 @@ def saved(cluster: Restoring, name: str = "s.db") -> Path:
 def require_healthy(cluster: Restoring, members: int = 3) -> None:
     rows = cluster.run("status", "-o", "json").document["members"]
     assert [row["state"] for row in rows] == ["voting"] * members
-    cluster.run("health")
+    cluster.check_health()
     applied = cluster.run("apply", "--yes").out
     assert "Nothing to do" in applied, applied

@@ -196,8 +196,8 @@ def test_the_classic_tutorials_backup_is_restored_on_every_node_by_hand(
                 hand.ctl("--endpoints", url, "get", "kept").stdout == "kept\nfrom the beginning\n"
             )
         assert f"{found:x}" != before
-        # `etcdpilot health` works with this cluster too, although etcdpilot did not create it.
-        assert cluster.run("health", "--endpoints", ",".join(urls)).code == 0
+        # It is healthy, although etcdpilot did not create it.
+        assert cluster.check_health("--endpoints", ",".join(urls)).code == 0
 
 
 def listening(name: str, client: int, peer: int) -> tuple[str, ...]:
@@ -255,7 +255,7 @@ def test_a_snapshot_of_an_http_cluster_is_restored_into_an_https_cluster(
             url.split("://")[0] for row in other.rows().values() for url in row["client_urls"]
         }
         assert schemes == {"https"} and set(other.states().values()) == {"voting"}
-        other.run("health")
+        other.check_health()
         assert cluster.run("ctl", "--", "get", "kept").out == "kept\nfrom the beginning\n"
     finally:
         other.destroy()

@@ -60,7 +60,7 @@ def hashes_computed(cluster):
 
 @only_long
 def test_no_command_lets_a_member_compute_its_hash(cluster, folder):
-    assert "healthy, verified" in folder.run("health").out
+    folder.check_health()
     folder.run("doctor", code=None)
     found = folder.run("-o", "json", "doctor", "--compare-data", code=None).document
     assert not [each for each in found["unchecked"] if "same data" in each]
@@ -91,10 +91,9 @@ def test_a_leader_with_other_data_is_found(cluster, folder):
     folder.run("member", "move-leader", odd)
     assert cluster.leader.name == odd
 
-    said = folder.run("health", code=1).out
+    said = folder.check_health(code=1).out
     assert f"{odd} differs from the others" in said
-    advice = said.split("etcdpilot ")[-1].split()
-    findings = folder.run("-o", "json", *advice, code=1).document["findings"]
+    findings = folder.run("-o", "json", "doctor", "--compare-data", code=1).document["findings"]
     assert (findings[0]["rule"], findings[0]["where"]) == ("DATA-002", odd)
     assert (
         "The members have different data"

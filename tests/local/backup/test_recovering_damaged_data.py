@@ -189,7 +189,7 @@ def write_keys(cluster: Restoring, numbers: range) -> None:
         for number in numbers:
             await client.kv.put(f"/app/{number:03}", "x" * 900)
 
-    until(lambda: cluster.run("health", code=None).code == 0, 60)
+    until(lambda: cluster.check_health(code=None).code == 0, 60)
     cluster.run_with_client(write)
 
 

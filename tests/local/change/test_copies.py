@@ -133,7 +133,7 @@ def test_doctor_tells_that_a_running_cluster_is_behind_its_backup(cluster):
     image.rename(members)
     for script in members.glob("*/run"):  # machines that boot ask nobody
         subprocess.run(["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', script], check=True)
-    until(lambda: cluster.run("health", code=None).code == 0)  # its writes pass the old revision
+    until(lambda: cluster.check_health(code=None).code == 0)  # its writes pass the old revision
     said = cluster.run("doctor", code=1).out
     print(said)
     advice = re.search(r"BAK-016.*?etcdpilot (restore [^\n]*)", said, re.S)

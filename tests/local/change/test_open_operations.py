@@ -49,7 +49,7 @@ def test_a_restore_whose_ca_keys_are_lost_is_finished_after_a_rescue(cluster: Cl
     cluster.run("pki", "rescue", "--new-ca", "--yes")
     assert open_kinds(cluster) == []
     assert "from the beginning" in cluster.run("kv", "get", "kept").out
-    cluster.run("health")
+    cluster.check_health()
 
 
 def test_an_interrupted_restore_is_continued_also_after_a_complete_one(cluster: Cluster):

@@ -287,7 +287,7 @@ def test_an_interrupted_up_says_so_and_running_it_again_finishes(folder: Folder)
         if run.returncode == 130:
             assert "Run the same command again" in err
     folder.run("up")
-    folder.run("health")
+    folder.check_health()
     assert len(folder.members()) == 3
 
 
@@ -309,7 +309,7 @@ def test_a_full_disk_is_named_and_room_lets_the_same_command_finish(folder: Fold
         assert any(words in failed.err for words in named), failed.err
         subprocess.run(["mount", "-o", "remount,size=400m", str(disk)], check=True)
         here.run("up", "--members", "1")
-        here.run("health")
+        here.check_health()
     finally:
         here.close()
         subprocess.run(["umount", "-l", str(disk)], check=True)

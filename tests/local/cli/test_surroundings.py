@@ -27,7 +27,7 @@ def test_in_a_path_with_spaces_and_quotes_everything_works(tmp_path: Path):
     here.path.mkdir()
     try:
         here.run("up", "--members", "1")
-        here.run("health")
+        here.check_health()
         assert here.run("ctl", "--", "put", "a", "b").out == "OK\n"
         line = f'eval "$({" ".join(here.command("env"))})" && etcdctl put c d'
         done = subprocess.run(
@@ -53,14 +53,14 @@ def test_on_ipv6_loopback_everything_works(folder: Folder):
         for member in status["members"]
         for url in member["client_urls"]
     )
-    folder.run("health")
+    folder.check_health()
     assert folder.run("ctl", "--", "put", "a", "b").out == "OK\n"
     folder.run("down")
     assert folder.run("-o", "json", "up").document["cluster"]["healthy"]
 
 
 def test_colours_and_cursor_movements_are_for_terminals_alone(folder: Folder):
-    for ended in (folder.run("up", "--members", "1"), folder.run("status"), folder.run("health")):
+    for ended in (folder.run("up", "--members", "1"), folder.run("status"), folder.run("doctor")):
         assert "\x1b" not in ended.out + ended.err
     assert b"\x1b[32m" in on_a_terminal(folder, "status", TERM="xterm-256color")
     assert b"\x1b[3" not in on_a_terminal(folder, "status", TERM="xterm-256color", NO_COLOR="1")
@@ -162,7 +162,7 @@ def test_simultaneous_up_commands_choose_different_ports(tmp_path: Path):
         urls = [url for here in heres for url in client_urls(here)]
         assert len(urls) == len(set(urls)) == 9
         for here in heres:
-            here.run("health")
+            here.check_health()
     finally:
         for here in heres:
             here.close()
@@ -187,7 +187,7 @@ def test_two_names_in_one_folder_live_side_by_side(folder: Folder):
     folder.run("-f", ".etcdpilot/one/cluster.yaml", "ctl", "--", "put", "whose", "one")
     assert folder.run("-f", ".etcdpilot/two/cluster.yaml", "ctl", "--", "get", "whose").out == ""
     folder.run("down", "one")
-    folder.run("-f", ".etcdpilot/two/cluster.yaml", "health")
+    folder.check_health("-f", ".etcdpilot/two/cluster.yaml")
     assert folder.run("status", env={"ETCDPILOT_FILE": ".etcdpilot/two/cluster.yaml"}).code == 0
 
 
@@ -202,7 +202,7 @@ def test_an_unprivileged_user_builds_and_uses_a_cluster(open_path: Path):
     here = as_nobody(open_path)
     try:
         here.run("up", "--etcd-dir", etcd_of_wheel())
-        here.run("health")
+        here.run("doctor", "--deep")
         assert here.run("ctl", "--", "put", "a", "b").out == "OK\n"
         here.run("down")
         assert "3 of 3 voters answer" in here.run("up").out

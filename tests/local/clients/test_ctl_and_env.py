@@ -132,7 +132,7 @@ def test_what_the_user_has_exported_for_etcd_disturbs_nothing(folder: Folder):
     }
     assert folder.run("ctl", "--", "put", "still", "works", env=exported).out == "OK\n"
     assert folder.run("status", env=exported).code == 0
-    assert folder.run("health", env=exported).code == 0
+    assert folder.run("doctor", "--deep", env=exported).code == 0
     assert "Nothing to do" in folder.run("up", env=exported).out
     os.kill(folder.members()["etcd-1"], signal.SIGKILL)
     folder.run("up", env=exported)

@@ -107,7 +107,7 @@ async def test_users_keep_their_access_when_the_cluster_changes_to_http_and_back
 
 def test_other_commands_go_on_with_authentication(cluster: Cluster) -> None:
     cluster.run("backup", "save")
-    cluster.run("health")
+    cluster.check_health()
     cluster.run("restart", "--yes")
     if LONG:
         cluster.run("member", "add", "etcd-1", *ports(cluster, 1), "--yes")

@@ -45,7 +45,7 @@ def apply(folder: Folder, code: int | None = 0) -> Ended:
 def require_formed(folder: Folder, members: int = 3) -> None:
     """Check that the cluster is healthy, that all members are voters, and that `apply` has nothing
     to do."""
-    folder.run("health")
+    folder.check_health()
     status = folder.run("-o", "json", "status").document
     assert [row["state"] for row in status["members"]] == ["voting"] * members
     assert "Nothing to do" in apply(folder).out
@@ -59,7 +59,7 @@ def require_restart_without_discovery(folder: Folder) -> None:
     until(lambda: not folder.members(), what="all members exit")
     said = apply(folder)
     assert len(folder.members()) == 3, said.out
-    folder.run("health")
+    folder.check_health()
     for pid in folder.members().values():
         words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
         assert "--initial-cluster-state=existing" in words

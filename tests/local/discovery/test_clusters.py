@@ -278,4 +278,4 @@ def test_after_forming_a_member_is_added_without_the_token(folder: Folder, servi
     service.end()
     folder.run("member", "add", "etcd-3", "--yes")
     assert len(folder.members()) == 4
-    folder.run("health")
+    folder.check_health()

@@ -84,7 +84,7 @@ def test_with_a_cluster_file_the_first_command_repairs_the_cluster(
         left = [each for each in findings_of(cluster) if each["rule"] == fault.rule]
         assert not left
         assert "from the beginning" in cluster.run("kv", "get", "kept").out
-        cluster.run("health")
+        cluster.check_health()
 
 
 def test_a_change_in_progress_is_not_reported_as_interrupted(tmp_path: Path) -> None:

@@ -90,14 +90,14 @@ def kinds(status):
 async def test_a_cluster_behind_a_load_balancer_is_healthy(cluster, folder):
     async with balancer(*cluster.members.values()) as through:
         status, said = await assert_no_error(folder, *through)
-        health = (await run(folder, "health", "-o", "json", *through)).document
+        deep = (await run(folder, "doctor", "--deep", "-o", "json", *through)).document
         top = (await run(folder, "top", "-o", "json", *through)).document
         await run(folder, "backup", "save", "through.db", *through)
     assert kinds(status) == ["balancer"] and "load balancer" in said
     assert [(row["state"], row["version"]) for row in status["members"]] == [
         ("voting", ETCD.version)
     ] * 3
-    assert health["unchecked"] and not any("same data" in x["what"] for x in health["proofs"])
+    assert deep["unchecked"] and deep["health"]["questions"]["data"]["answer"] != "yes"
     assert sorted(each["state"] for each in top["members"]) == ["leader", "voting", "voting"]
 
 
@@ -111,7 +111,7 @@ async def test_a_proxy_is_not_taken_for_a_member(cluster, folder):
     with in_front("grpc-proxy", cluster) as through:
         status, said = await assert_no_error(folder, *through)
         refused = await run(folder, "defrag", "--yes", *through, code=3)
-        await run(folder, "health", *through)
+        await run(folder, "doctor", "--deep", *through)
         await run(folder, "backup", "save", "through.db", *through)
     assert kinds(status) == ["proxy"] and "gRPC proxy" in said
     assert len(status["members"]) == 3 and not status["cluster"]["quorum"]["is_listed"]

@@ -63,7 +63,7 @@ async def test_commands_take_the_options_or_the_variables_of_etcdctl(
     assert [each["name"] for each in members] == ["a", "b", "c"]
     variables = {"ETCDCTL_ENDPOINTS": ",".join(cluster.endpoints)}
     assert "3 of 3 voters answer" in here.run("status", env=variables).out
-    assert "healthy, verified" in here.run("health", *one).out
+    here.check_health(*one)
     here.run("backup", "save", "here.db", *one)
     assert "intact" in here.run("backup", "verify", "here.db").out
     assert "127.0.0.1" in here.run("pki", "status", *one).out

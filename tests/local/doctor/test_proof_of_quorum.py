@@ -86,7 +86,6 @@ async def test_an_election_is_waited_for(folder, tmp_path):
     async with RawCluster(ETCD, tmp_path / "etcd", tls=False, extra=slow) as cluster:
         selection = ("--endpoints", ",".join(cluster.endpoints))
         cluster.members[(await healthy(folder, *selection))["cluster"]["leader"]].kill()
-        commands = ("doctor", "status", "health")
-        ended = await asyncio.gather(*(run(folder, x, *selection, code=1) for x in commands))
-        assert all("2 of 3 voters answer" in each.out for each in ended[:2])
-        assert "✓ a write" in ended[2].out
+        commands = (("doctor",), ("status",), ("doctor", "--deep"))
+        ended = await asyncio.gather(*(run(folder, *x, *selection, code=1) for x in commands))
+        assert all("2 of 3 voters answer" in each.out for each in ended)

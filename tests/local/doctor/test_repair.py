@@ -53,7 +53,7 @@ def test_a_stopped_member_is_started_only_after_consent_and_a_backup(cluster):
     assert report["changes"] == [each["title"] for each in plan["steps"]]
     assert [each["where"] for each in report["causes"]] == ["etcd-1"]
     cluster.run("backup", "verify", report["backup"])
-    cluster.run("health")
+    cluster.check_health()
 
 
 def test_a_member_without_data_is_replaced_although_the_repair_is_killed(cluster):
@@ -112,7 +112,7 @@ def test_a_loss_that_only_the_salvage_shows_is_asked_about(cluster):
     answer = report["error"]["commands"][-1]["argv"][1:]
     assert report["changes"] == [] and answer[0] == "repair" and "--accept-data-loss" in answer
     cluster.run(*answer, patience=240)
-    cluster.run("health")
+    cluster.check_health()
 
 
 @only_long

@@ -1,5 +1,4 @@
-"""`status` and `health`: their JSON documents, members that are down, and every kind of failed
-check."""
+"""`status`, `doctor --deep` and the tests' own health check, with every kind of failed member."""
 
 from __future__ import annotations
 
@@ -81,12 +80,6 @@ def folder(cluster: LocalCluster) -> Iterator[Folder]:
 
 def status(folder: Folder, code: int = 0) -> Any:
     return folder.run("-o", "json", "status", code=code).document
-
-
-def health(folder: Folder, *more: str, code: int = 0) -> dict[str, dict[str, Any]]:
-    document = folder.run("-o", "json", "health", *more, code=code).document
-    assert document["healthy"] is (code == 0)
-    return {f"{proof['what']} {proof['where']}".strip(): proof for proof in document["proofs"]}
 
 
 def has_shape(found: dict[str, Any], shape: dict[str, Any], nullable: tuple[str, ...] = ()) -> None:
@@ -178,19 +171,14 @@ def test_without_a_quorum_every_row_is_there_and_the_exit_code_is_one(
     assert why.startswith("it runs, but "), why
     cluster.kill("etcd-2")
     assert [member["state"] for member in status(folder, code=1)["members"]] == ["down"] * 3
-    assert not health(folder, code=1)["a write"]["holds"]
+    assert "a write" in folder.check_health(code=1).out
 
 
 @pytest.mark.quick
-def test_health_proves_reads_a_write_hashes_and_leaves_no_key_behind(folder: Folder):
-    proofs = health(folder)
-    assert len([what for what in proofs if what.startswith("a read")]) == 3
-    assert {
-        "a write",
-        "same data on all members that answer",
-        "all members in the same cluster",
-        "no alarm",
-    } <= set(proofs)
+def test_a_deep_diagnosis_writes_a_key_and_leaves_none_behind(folder: Folder):
+    before = status(folder)["cluster"]["revision"]
+    folder.run("doctor", "--deep")
+    assert status(folder)["cluster"]["revision"] > before
     assert folder.run("ctl", "--", "get", "--prefix", "/etcdpilot", "--keys-only").out == ""
 
 
@@ -199,18 +187,13 @@ def test_status_writes_nothing(folder: Folder):
     assert status(folder)["cluster"]["revision"] == before
 
 
-def test_health_reports_a_suspended_member(folder: Folder, cluster: LocalCluster):
+def test_the_health_check_reports_a_suspended_member(folder: Folder, cluster: LocalCluster):
     paused = follower(cluster)
     cluster.pause(paused)
-    proofs = health(folder, code=1)
-    reads = {
-        what.rsplit(" ", 1)[1]: each for what, each in proofs.items() if what.startswith("a read")
-    }
-    assert not reads[paused]["holds"] and reads[paused]["why"]
-    assert [name for name, each in reads.items() if not each["holds"]] == [paused]
+    assert folder.check_health(code=1).out.startswith(f"a read from {paused}: ")
 
 
-def test_health_and_status_report_an_alarm(tmp_path: Path, etcd: Etcd):
+def test_the_health_check_and_status_report_an_alarm(tmp_path: Path, etcd: Etcd):
     """A database that is full raises NOSPACE: reads go on, writes do not."""
     here = Folder.at(tmp_path)
     made = LocalCluster(
@@ -223,9 +206,8 @@ def test_health_and_status_report_an_alarm(tmp_path: Path, etcd: Etcd):
         value = "x" * 400_000
         for number in range(6):
             here.run("ctl", "--", "put", f"big{number}", stdin=value, code=None)
-        proofs = health(here, code=1)
-        assert "NOSPACE" in proofs["no alarm"]["why"] and not proofs["no alarm"]["holds"]
-        assert not proofs["a write"]["holds"]
+        failed = here.check_health(code=1)
+        assert "NOSPACE" in folder_line(failed, "no alarm") and "a write" in failed.out
         assert "NOSPACE" in folder_line(here.run("status", code=1), "alarm")
 
 
@@ -261,7 +243,7 @@ def test_status_works_with_the_endpoints_of_any_cluster(
     for member in document["members"]:
         tells_quota = cluster.wanted.version.line >= (3, 6)
         has_shape(member, MEMBER, nullable=() if tells_quota else ("db_size_quota",))
-    assert elsewhere.run("health", *external(cluster, cluster.endpoints[1]))
+    elsewhere.check_health(*external(cluster, cluster.endpoints[1]))
 
 
 class Late(ClusterConnection):
@@ -334,11 +316,9 @@ def test_endpoints_of_two_different_clusters_are_refused(
         LocalCluster(members=1, tls=False, directory=tmp_path / "two") as two,
     ):
         both = ",".join((*one.endpoints, *two.endpoints))
-        proofs = health(Folder.at(tmp_path), "--endpoints", both, code=1)
-        assert (
-            not proofs["all members in the same cluster"]["holds"]
-            and "2 different clusters" in proofs["all members in the same cluster"]["why"]
-        )
+        failed = Folder.at(tmp_path).check_health("--endpoints", both, code=1)
+        assert "2 different clusters" in failed.out
+        assert Folder.at(tmp_path).run("doctor", "--deep", "--endpoints", both, code=1)
         assert Folder.at(tmp_path).run("status", "--endpoints", both, code=1)
 
 
@@ -360,7 +340,7 @@ def test_endpoints_where_nobody_answers_or_half_a_pair_of_files_end_in_an_error(
     )
     assert here.run("status", "--endpoints", "ftp://x", code=2)
     nonsense = ("--cacert", "a.crt", "--cert", "a.crt", "--key", "a.crt")
-    assert here.run("health", "--endpoints", "https://127.0.0.1:1", *nonsense, code=None).code in (
+    assert here.run("doctor", "--endpoints", "https://127.0.0.1:1", *nonsense, code=None).code in (
         1,
         2,
     )

@@ -119,7 +119,7 @@ def test_one_command_makes_a_full_cluster_writable_again_without_losing_a_key(
     done = folder.run("recover", "nospace", "--keep-history", "2", "--yes").out
     assert "disarm the alarm NOSPACE" in done and "check that the cluster accepts writes" in done
     assert max(sizes(folder)) < QUOTA // 2
-    folder.run("health")
+    folder.check_health()
     folder.run("ctl", "--", "put", "/new", "1")
     assert folder.run("ctl", "--", "get", "/kept", "--print-value-only").out.strip() == "as it was"
     over = folder.run("ctl", "--", "get", "/over", "--print-value-only").out
@@ -167,7 +167,7 @@ def test_if_the_keys_themselves_fill_the_database_the_message_says_what_to_do(
     assert "NOSPACE" in folder.run("status", code=1).out
     folder.run("ctl", "--", "del", "/full/1", "/full/7")
     folder.run("recover", "nospace", "--keep-history", "0", "--yes")
-    folder.run("health")
+    folder.check_health()
 
 
 def test_defragmentation_goes_member_by_member_the_leader_last_where_it_is_worth_it_and_nobody_is_down(

@@ -66,7 +66,7 @@ def test_up_starts_three_voters_with_the_calculated_ids(folder: Folder, etcd: Et
     ids = [member_id(member["peer_urls"], token) for member in status["members"]]
     assert [member["id"] for member in status["members"]] == [as_hex(each) for each in ids]
     assert status["cluster"]["id"] == as_hex(cluster_id(ids))
-    folder.run("health")
+    folder.check_health()
 
 
 def test_every_listener_refuses_plain_text_and_clients_without_a_certificate(untouched):
@@ -126,7 +126,7 @@ def test_status_says_why_a_killed_member_is_down_and_up_starts_it_again(folder: 
     assert [rows[name]["errors"] for name in ("etcd-0", "etcd-2")] == [[], []]
 
     folder.run("up")
-    folder.run("health")
+    folder.check_health()
     endpoint = rows["etcd-1"]["client_urls"][0]
     assert folder.run("ctl", "--", "--endpoints", endpoint, "get", "kept").out == "kept\nvalue\n"
 
@@ -178,7 +178,7 @@ def test_of_two_simultaneous_up_commands_one_names_the_other(folder: Folder):
             assert "is changing this cluster" in err and (
                 "process" in err or "it has just started" in err
             )
-    assert "(before)" not in folder.run("health").out
+    assert "(before)" not in folder.run("doctor", "--deep").out
     assert len(folder.members()) == 3
 
 

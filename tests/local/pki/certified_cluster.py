@@ -65,7 +65,7 @@ class Certified(Cluster):
         (self.state / "client.crt").write_bytes(certificate)
 
     def restart_all_and_expect_unhealthy(self) -> None:
-        """Restart all members, so that no old connection is left, and check that `health` fails."""
+        """Restart all members, so that no old connection is left, and expect them to fail."""
         for name in self.members():
             self.kill(name)
         for member in NAMES:
@@ -77,7 +77,7 @@ class Certified(Cluster):
                 f"{self.state}/members/{member}/run >/dev/null 2>&1 </dev/null &",
             )
         until(lambda: len(self.members()) == 3)
-        assert "healthy, verified" not in self.run("health", code=1).out
+        self.check_health(code=1)
 
     def kill_at_each_then_finish(self, moments: tuple[str, ...], *verb: str) -> None:
         """Run a command once for each moment and kill it then. At last run it to its end."""

@@ -67,7 +67,7 @@ class Corporate(Cluster):
         )
 
     def is_healthy(self) -> bool:
-        return "healthy, verified" in self.run("health", code=None).out
+        return self.check_health(code=None).code == 0
 
     def has_nothing_to_do(self) -> bool:
         return self.run("plan").out.endswith("Nothing to do: corp matches its cluster file.\n")

@@ -213,7 +213,8 @@ def test_in_a_managed_cluster_the_first_remedy_renews_or_rescues(tmp_path):
         assert "expired on" in first["what"]
         words = first["commands"][0]["argv"][1:]
         cluster.run(*words, "--yes")
-        assert cluster.run("pki", "status") and cluster.run("health")
+        cluster.run("pki", "status")
+        cluster.check_health()
         return words
 
     try:

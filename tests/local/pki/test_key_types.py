@@ -54,5 +54,5 @@ def test_a_running_cluster_changes_to_a_key_that_grpc_cannot_use_and_back(cluste
         cluster.run("pki", "renew", "--yes")
         cluster.run("pki", "rotate-ca", "--yes")
         assert own_key_size(cluster) == KeyKind(key).size
-        for command in ("status", "health", "pki status", "backup save", "doctor"):
+        for command in ("status", "pki status", "backup save", "doctor --deep"):
             cluster.run(*command.split())

@@ -90,7 +90,7 @@ def test_the_commands_of_the_outage_page_repair_each_outage(tmp_path: Path) -> N
                 page, tmp_path, with_etcdpilot(cluster), cluster="dev", sections=outage.sections
             )
             assert cluster.run("kv", "get", "/app/name", "--raw").out == "Corner Shop", outage
-            cluster.run("health")
+            cluster.check_health()
     finally:
         cluster.destroy()
 

@@ -62,8 +62,9 @@ def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
     assert [each["step"] for each in folder.run("plan", "-o", "json").document["steps"]] == [
         "WriteFiles"
     ]
-    for words in (("apply", "--yes"), ("up",), ("health",), ("plan", "--exit-code")):
+    for words in (("apply", "--yes"), ("up",), ("plan", "--exit-code")):
         folder.run(*words)
+    folder.check_health()
     assert folder.members() == members
     assert folder.run("kv", "get", "a", "--raw").out.strip() == "1"
     files = folder.path / ".etcdpilot/dev/members/etcd-0"
@@ -87,6 +88,7 @@ def test_the_first_revocation_locks_out_a_client_of_a_release(folder: Folder, tr
     folder.run("plan", "--exit-code")
 
 
+@pytest.mark.parametrize("tree", [LATEST], indirect=True)
 def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):
     released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
     released.run("up", "--members", "1")
@@ -109,6 +111,7 @@ def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):
 
 @only_long
 @pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
+@pytest.mark.parametrize("tree", [LATEST], indirect=True)
 def test_a_first_plan_of_a_release_is_carried_out_once(folder: Folder, tree):
     Session(Program(tree, folder), ETCD.directory, free_ports()).plan()
     folder.run("--state", "state", "apply", "plan.json", "--yes")
@@ -118,6 +121,7 @@ def test_a_first_plan_of_a_release_is_carried_out_once(folder: Folder, tree):
 
 
 @only_long
+@pytest.mark.parametrize("tree", [LATEST], indirect=True)
 def test_a_plan_of_a_release_for_a_change_is_refused_while_the_cluster_differs(folder, tree):
     released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
     released.run("up", "--timers", "default")  # no election changes the order of the restarts

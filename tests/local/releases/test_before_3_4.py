@@ -179,7 +179,7 @@ def test_calls_that_3_2_lacks_are_not_taken_for_faults(cluster: Cluster):
     cluster.begin_with(2, "--etcd-dir", str(OLDER / "etcd"), "--no-tls")
     with SyncClient(f"http://127.0.0.1:{cluster.ports[0][0]}") as client:
         client.put("leased", "value", lease=client.leases.grant(600).id)
-    cluster.run("health")
+    cluster.check_health()
     cluster.run("backup", "save")
     cluster.run("backup", "drill")
     diagnosis = cluster.run("doctor", "-o", "json").document

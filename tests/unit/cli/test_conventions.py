@@ -164,7 +164,6 @@ def former_spellings(words):
 
 def test_former_spellings_are_recognised():
     assert list(former_spellings(["backup", "save", "--prune", "--new-store"])) == ["--prune"]
-    assert list(former_spellings(["health"])) == ["health"]
 
 
 def test_advice_uses_the_spellings_of_the_help():

@@ -6,7 +6,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.cli.main import SHOWN, main
+from etcdpilot.cli.main import VERBS, main
 from etcdpilot.console.groups import spelling_of
 from etcdpilot.console.habits import in_own_words
 from tests.support.commands_by_effect import LOOKING
@@ -41,7 +41,7 @@ def test_the_main_help_is_short_and_begins_with_status_doctor_and_repair():
 
 def test_help_and_completion_know_all_commands():
     completed = [each.value for each in main.shell_complete(click.Context(main), "")]
-    assert listed_by("help")[1] == completed == list(SHOWN)
+    assert listed_by("help")[1] == completed == list(VERBS)
     assert {"recover", "confd"} <= set(completed)
 
 

@@ -198,7 +198,7 @@ def test_a_suggested_command_has_the_options_that_complete_variables(folder, mon
     (folder / "cluster.yaml").unlink()
     monkeypatch.setattr("etcdpilot.console.selecting.endpoints.ExternalCluster.config", refuse)
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
-    error = error_of(["health", "--cacert", "x.db"], monkeypatch, capsys)
+    error = error_of(["status", "--cacert", "x.db"], monkeypatch, capsys)
     assert error["commands"][0]["argv"] == ["etcdpilot", "doctor", "--cacert", "x.db"]
 
 

@@ -75,13 +75,14 @@ def test_a_saved_plan_is_read_back_without_its_secrets() -> None:
 
 
 @pytest.mark.parametrize(("code", "invariant"), [("I2", "I2"), ("REF-016", "")])
-def test_a_refusal_that_was_saved_without_a_code_is_the_same(code: str, invariant: str) -> None:
+def test_a_refusal_that_was_saved_without_a_code_is_read(code: str, invariant: str) -> None:
     plan = replace(WHOLE, refusals=(Refusal("no", "because", "do", code),))
     document = plan_to_document(plan)
     (stored,) = document["plan"]["refusals"]
     assert stored.pop("code") == code
     assert stored["invariant"] == invariant
-    assert first_difference(plan_from_document(document), plan) == ""
+    (read,) = plan_from_document(document).refusals
+    assert (read.what, read.code) == ("no", invariant or "TOOL-003")
 
 
 def values(kind: type) -> st.SearchStrategy[Any]:

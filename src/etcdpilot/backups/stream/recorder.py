@@ -413,7 +413,7 @@ class Recorder:
             self._hashed = found.revision
 
     async def _hash(self, revision: int) -> KeysHash | None:
-        """As `health` does: from one member, not the leader if possible, and only of a database so
+        """From one member, not the leader if possible, and only of a database so
         small that no write is delayed."""
         name = await choose_source(self._connection)
         member = self._connection.client().at(self._connection.endpoints[name])

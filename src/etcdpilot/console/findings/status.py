@@ -1,11 +1,11 @@
-"""Shows the results of `status` and `health`."""
+"""Shows the result of `status`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.text import clean, columns, mark, marked, wrapped
+from etcdpilot.console.text import clean, columns, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
@@ -22,7 +22,7 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.health import Health
+    pass
 
 MOST_FINDINGS = 4  # besides the first
 MORE = "\n  To see all findings, use `doctor` in place of `status`."
@@ -195,19 +195,3 @@ def member_cells(row: MemberRow) -> tuple[str, ...]:
         f"{row.certificate_expires:%Y-%m-%d}" if row.certificate_expires else "-",
         ",".join(row.client_urls),
     )
-
-
-def health_text(health: Health) -> str:
-    lines = []
-    for proof in health.proofs:
-        why = f": {clean(shown(proof.why))}" if proof.why else ""
-        lines.append(f"{mark(proof.holds)} {clean(proof.title)}{why}")
-    doctor = Command("doctor --compare-data") if health.data_differs else Command("doctor")
-    advice = shown("NOT healthy. To find the cause:  " + doctor)
-    lines += [wrapped("  ", f"Not checked: {clean(each)}") for each in health.unchecked]
-    fine = (
-        "healthy, as far as it can be checked from here"
-        if health.unchecked
-        else "healthy, verified"
-    )
-    return "\n".join([*lines, fine if health.healthy else advice])

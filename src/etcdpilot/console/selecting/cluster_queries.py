@@ -20,7 +20,6 @@ from etcdpilot.model.etcd.comparison import Effort
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.health import Health
     from etcdpilot.model.reports.status import Status
 
 
@@ -63,28 +62,6 @@ async def judge_status(
         return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
     async with logged_in(chosen, external) as context:
         return await advised_status(chosen, context, meanwhile)
-
-
-async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Health:
-    from etcdpilot.workflows.change.status import health_of_cluster, health_of_external_cluster
-
-    if isinstance(chosen, ExternalCluster):
-        config = chosen.config()
-        health = await health_of_external_cluster(config)
-        if not any(each.machine.login for each in config.installed):
-            return health
-        from etcdpilot.workflows.doctor import firewalls
-
-        ports = await firewalls.try_configured_ports(config.installed)
-        return firewalls.with_blocked_ports(health, ports)
-    async with logged_in(chosen, external) as context:
-        health = await health_of_cluster(context)
-        if not (names := context.hosts.routes.around_closed_ports):
-            return health
-        from etcdpilot.workflows.doctor import firewalls
-
-        ports = await firewalls.try_behind_tunnels(context.hosts, names)
-        return firewalls.with_blocked_ports(health, ports)
 
 
 def find_diagnosis(

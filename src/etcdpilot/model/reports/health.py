@@ -37,23 +37,11 @@ class Proof:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """Holds the results of all health checks of a cluster.
-
-    `unchecked` has what cannot be checked from this machine, through no fault of the cluster.
-    """
+    """Holds the results of all health checks of a cluster."""
 
     proofs: tuple[Proof, ...]
-    unchecked: tuple[str, ...] = ()
 
     @property
     def healthy(self) -> bool:
         """Tell whether at least one check was made, and all have passed."""
         return bool(self.proofs) and all(proof.holds for proof in self.proofs)
-
-    @property
-    def data_differs(self) -> bool:
-        """Tell whether the members' data was compared, and found to differ."""
-        return any(
-            proof.what is ProofOf.SAME_DATA and proof.checked and not proof.holds
-            for proof in self.proofs
-        )

@@ -17,7 +17,6 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -33,7 +32,6 @@ from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.health import Health
-    from etcdpilot.model.spec.cluster import Roster
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.rotation import Rotation
@@ -130,28 +128,21 @@ async def with_host_checks(names: list[str], status: Status, context: ClusterCon
 
 
 async def health_of_cluster(context: ClusterContext) -> Health:
-    """Verify that each voter answers reads, that a write works, and that all have the same data."""
-    wanted, recorded = context.wanted, remember_identity(context.identity)
-    return await health_of(wanted.roster, context.connection, recorded, wanted.former_names)
+    """Verify that each voter answers reads, that a write works, and that all have the same data.
 
-
-async def health_of(
-    roster: Roster, connection: ClusterConnection, recorded: RecordedState, former: frozenset[str]
-) -> Health:
-    """Run the health checks (reads, a write, equal data), and explain each failed read.
-
-    Members that cannot be reached one by one fail no check, but are named.
+    Members that cannot be reached one by one fail no check.
     """
     import secrets
 
     from etcdpilot.applying.health import prove
     from etcdpilot.model.reports.health import Health, Proof, ProofOf
 
-    health = await prove(connection, nonce=secrets.token_hex(8), former=former)
+    wanted, connection = context.wanted, context.connection
+    health = await prove(connection, nonce=secrets.token_hex(8), former=wanted.former_names)
     failed = any(each.what is ProofOf.READ and not each.holds for each in health.proofs)
     if not failed and not any(each.is_entrance for each in connection.endpoints.values()):
         return health
-    status = await look_at_status(roster, connection, recorded)
+    status = await look_at_status(wanted.roster, connection, remember_identity(context.identity))
     standings = status.inquiry.standings if status.inquiry else {}
     rows = {row.name: row for row in status.members if row.name in standings}
     out_of_reach = tuple(
@@ -168,11 +159,7 @@ async def health_of(
     others = [each for each in health.proofs if each.what is not ProofOf.READ]
     if out_of_reach and len(rows) - len(out_of_reach) < 2:  # nothing was compared
         others = [each for each in others if each.what is not ProofOf.SAME_DATA]
-    unchecked = (
-        f"a read from {listed(out_of_reach)}, and the data there: no direct connection from here.",
-        *(each.sentence for each in status.entrances),
-    )
-    return Health((*reads.values(), *others), (" ".join(unchecked),) if out_of_reach else ())
+    return Health((*reads.values(), *others))
 
 
 NOTHING_RECORDED = RecordedState(token="", cluster_id="", member_ids=())
@@ -207,14 +194,6 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
         if isinstance(words, Known):
             return manager_shown_by(command_line_options(words.value))
     return None
-
-
-async def health_of_external_cluster(config: ClientConfig) -> Health:
-    """Run the health checks on a cluster that is known only by its endpoints."""
-    from etcdpilot.workflows.context.external import open_members
-
-    async with open_members(config) as (cluster, connection):
-        return await health_of(cluster.roster, connection, NOTHING_RECORDED, frozenset())
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,13 +8,10 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
-from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.probes.port_access import (
     QUICK_SECONDS,
@@ -26,7 +23,6 @@ from etcdpilot.observing.probes.port_access import (
 if TYPE_CHECKING:
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.health import Health
     from etcdpilot.model.reports.port_access import PortAccess
     from etcdpilot.model.spec.containers import Engine
     from etcdpilot.model.state.installed import InstalledMember
@@ -185,16 +181,3 @@ def client_port(
         has_peers=has_peers,
         serves_its_host=member.manager.owns_members,
     )
-
-
-def with_blocked_ports(health: Health, ports: Sequence[PortAccess]) -> Health:
-    """Add a failed check to `health` for each client port that is closed to clients.
-
-    Its other checks may have passed only because they went through SSH.
-    """
-    proofs = (
-        Proof(f"a connection to {each.where}", "", False, Remedy(each.what, each.remedy))
-        for each in blocked_client_ports(ports)
-        if each.severity.is_bad
-    )
-    return replace(health, proofs=(*health.proofs, *proofs))

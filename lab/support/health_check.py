@@ -1,0 +1,57 @@
+"""Judges a real cluster for the tests. It is a program, and selects the cluster as `status` does.
+
+It exits with 0 only if each voter answers a linearizable read, a write works, all members have the
+same data, no alarm is raised, and no client port is closed to clients. Unlike `doctor --deep`, it
+does not judge backups, certificates or timers, which many tests neglect on purpose.
+"""
+
+import asyncio
+import secrets
+import sys
+from functools import partial
+
+import click
+
+from etcdpilot.applying.health import prove
+from etcdpilot.console.selecting.endpoints import ExternalCluster, logged_in
+from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, shared
+from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
+from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.reports.progress import route_listener
+from etcdpilot.workflows.change.status import health_of_cluster
+from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.doctor import firewalls
+
+
+async def faults_of(chosen, external) -> list[str]:
+    ports = ()
+    if isinstance(chosen, ExternalCluster):
+        config = chosen.config()
+        async with open_members(config) as (_, connection):
+            health = await prove(connection, nonce=secrets.token_hex(8))
+        if any(each.machine.login for each in config.installed):
+            ports = await firewalls.try_configured_ports(config.installed)
+    else:
+        async with logged_in(chosen, external) as context:
+            health = await health_of_cluster(context)
+            if names := context.hosts.routes.around_closed_ports:
+                ports = await firewalls.try_behind_tunnels(context.hosts, names)
+    faults = [f"{each.title}: {each.why}" for each in health.proofs if not each.holds]
+    blocked = blocked_client_ports(ports)
+    return faults + [each.what for each in blocked if each.severity.is_bad]
+
+
+@click.command()
+@shared(FILE, ENDPOINTS)
+def check(call) -> None:
+    route_listener.set(partial(print, file=sys.stderr))
+    try:
+        faults = asyncio.run(faults_of(call.choose_cluster(), call.external))
+    except (ClusterFailed, HostFailed) as error:
+        faults = [f"{error.what} {error.why}"]
+    print("\n".join(faults) or "healthy")
+    sys.exit(1 if faults else 0)
+
+
+if __name__ == "__main__":
+    check(obj={"file": None, "state": None, "output": None})
