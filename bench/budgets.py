@@ -6,7 +6,8 @@ is missed stays as it is.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import sys
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path

@@ -34,7 +34,6 @@ FILES = (
     "etcdpilot/libs/pem_text.py",
     "etcdpilot/libs/saved_text.py",
     "etcdpilot/libs/request_log.py",
-    "etcdpilot/libs/values.py",
     "etcdpilot/model/__init__.py",
     "etcdpilot/model/addresses.py",
     "etcdpilot/model/advice.py",

@@ -11,7 +11,6 @@ benchmark can use the helpers of the tests and still measures the start of the p
 
 from __future__ import annotations
 
-import dataclasses
 import gc
 import json
 import os
@@ -30,6 +29,8 @@ from importlib import import_module
 from pathlib import Path
 from pkgutil import walk_packages
 from select import select
+
+import msgspec
 
 from lab.support.paths import ROOT
 
@@ -174,17 +175,16 @@ def warm_up() -> None:
     from etcdpilot.catalog.lookup import recognise
     from etcdpilot.clusterfile.load import ClusterFile
     from etcdpilot.libs.log_formats import heads
-    from etcdpilot.model.codec import hints_of
+    from etcdpilot.state import records
+    from etcdpilot.state.record_types import Stored
 
     ClusterFile.model_rebuild()
     recognise("")  # reads the catalogue
     heads()
     ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # OpenSSL loads its algorithms
-    for kind in gc.get_objects():
-        is_ours = isinstance(kind, type) and str(kind.__module__).startswith("etcdpilot.")
-        if is_ours and dataclasses.is_dataclass(kind):  # which computes the fields
-            with suppress(NameError):  # a type that is imported only for mypy
-                hints_of(kind)
+    for record in vars(records).values():
+        if isinstance(record, Stored):
+            msgspec.json.Decoder(record.kind)  # reads the annotations of its classes
 
 
 def report_ended(running: dict[int, int]) -> None:

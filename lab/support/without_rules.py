@@ -5,7 +5,7 @@ What `doctor` then prints is what it would print for a fault that nobody has for
 
 import os
 import sys
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.__main__ import run
 from etcdpilot.catalog import lookup

@@ -10,7 +10,7 @@ import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from copy import replace
 from hashlib import sha256
 from importlib.metadata import version
 from pathlib import Path

@@ -1,6 +1,6 @@
 """A cluster that was built by hand, for tests of `repair --host`."""
 
-from dataclasses import replace
+from copy import replace
 
 from lab.hosts.installations.foreign_layouts import DEBIAN
 from lab.hosts.installations.own_cluster import ETCD

@@ -10,9 +10,10 @@ from __future__ import annotations
 import asyncio
 import json
 import sys
-from dataclasses import asdict
 from pathlib import Path
 from typing import Any
+
+from msgspec.structs import asdict
 
 from etcdpilot.observing.keys.snapshot_comparison import compared
 from etcdpilot.workflows.context import cluster_context, cluster_file

@@ -2,7 +2,7 @@
 works."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 from lab.hosts.installations.foreign_layouts import ALLBLUE, KUBEADM, build
 from lab.hosts.installations.own_cluster import Site

@@ -4,7 +4,7 @@ hand, and these tests then run its next step."""
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -4,7 +4,7 @@ service that reaches etcd from one that only runs."""
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

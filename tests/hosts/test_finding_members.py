@@ -1,7 +1,7 @@
 """`doctor` finds real members, whoever starts them, and its advice works as printed."""
 
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

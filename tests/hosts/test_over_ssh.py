@@ -3,7 +3,7 @@ commands also run on the hosts themselves."""
 
 import re
 import shlex
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

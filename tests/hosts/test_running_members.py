@@ -2,7 +2,7 @@
 
 import re
 import signal
-from dataclasses import replace
+from copy import replace
 
 from lab.hosts.installations.foreign_layouts import DEBIAN, KUBERNETES, build
 from lab.hosts.installations.own_cluster import Site

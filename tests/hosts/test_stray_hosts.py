@@ -1,6 +1,6 @@
 """`--host` with a host that does not fit the others: it has another CA, or is a clone."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 import pytest

@@ -1,6 +1,6 @@
 """Certificates that gRPC cannot use work through SSH tunnels, with and without a cluster file."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """etcdpilot's files meet those of an installer, and directories that others have created."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -201,7 +201,7 @@ def names():
 
 def first_member(path, adapted=lambda spec: spec):
     """The texts of its files, and what its certificates are made from."""
-    from etcdpilot.model.codec import encode
+    from etcdpilot.model.json_values import to_json
     from etcdpilot.rendering.options import InitialCluster
 
     package = "clusterfile" if importlib.util.find_spec("etcdpilot.clusterfile") else "spec"
@@ -216,7 +216,7 @@ def first_member(path, adapted=lambda spec: spec):
         spec.name, member.name, "ab", ((member.name, "1"),), "hash", 0
     )
     files = member_files(spec, member, InitialCluster("existing", "token", peers), marker)
-    return [encode(file) for file in (*certificate_files(spec, member), *files)]
+    return [to_json(file) for file in (*certificate_files(spec, member), *files)]
 
 
 def members(*paths):

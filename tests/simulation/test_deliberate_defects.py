@@ -2,7 +2,7 @@
 etcdpilot."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from typing import NamedTuple
 
 import pytest

@@ -1,6 +1,6 @@
 """A change whose plans always ask for a further one."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.workflows.members import space

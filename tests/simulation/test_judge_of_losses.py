@@ -1,6 +1,6 @@
 """The judge notices harm, whatever etcdpilot does: here, the test acts in place of the command."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

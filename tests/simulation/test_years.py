@@ -1,6 +1,6 @@
 """One short unattended life, and planted defects that its judge must find."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Loads cluster files without the cache, and whoever may write to them."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.load import load

@@ -3,7 +3,7 @@ default settings. Keyword arguments change the fields."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal
 

@@ -1,6 +1,6 @@
 """Builds the description of a kept copy."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.reports.copies import UNREAD
 from etcdpilot.model.reports.kept_copies import KeptPlace

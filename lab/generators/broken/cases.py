@@ -7,7 +7,8 @@ wrong each kind has. They must never follow what etcdpilot can find or repair.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from random import Random
 

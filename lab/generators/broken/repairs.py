@@ -6,7 +6,7 @@ import re
 import subprocess
 import time
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from random import Random
 from typing import Any
 

@@ -7,7 +7,8 @@ import base64
 import hashlib
 import json
 import random
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.console.recovery.salvage import UNCHECKED, salvaged_file_text

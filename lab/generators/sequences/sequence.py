@@ -21,7 +21,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 Words = tuple[str, ...]
 MOMENT = re.compile(r"(?:(before|in|after) step (\d+)(?: \+ (\d+) ms)?|at (\d+) ms)")

@@ -8,7 +8,7 @@ import random
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from lab.generators.simulate import drawing

@@ -4,7 +4,7 @@ Each tells one of six stories with random details, and ends with a command that 
 """
 
 import random
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.simulate.copy_faults import DRAFTS
 from lab.generators.simulate.drawing import PICKS, Action, Sequence, draw_command

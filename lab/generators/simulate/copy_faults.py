@@ -1,6 +1,6 @@
 """What makes copies of the data disagree, or puts the cluster file ahead of the cluster."""
 
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.simulate.site import AUTH
 from lab.generators.simulate.terminal import CLUSTER

@@ -5,7 +5,8 @@ that it shows also passes through the function that `-o json` uses for it.
 """
 
 import json
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 from etcdpilot.cli import up
 from etcdpilot.console import advice, documents, errors, text

@@ -1,7 +1,8 @@
 """Draws a sequence from a seed, and makes it simpler."""
 
 import random
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from lab.generators.simulate import in_pods
 from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, OF_EXTERNAL_CLUSTERS

@@ -2,7 +2,7 @@
 recorder runs for some seconds between the others, and catches up with them."""
 
 import random
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.simulate.drawing import PICKS, Action, draw_command
 

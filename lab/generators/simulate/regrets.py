@@ -2,7 +2,7 @@
 
 import random
 import re
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.spec.pods import VOLUME_PATH
 from lab.generators.simulate.actions import failing

@@ -4,7 +4,8 @@ import re
 import traceback
 from collections import Counter
 from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from lab.generators.simulate import actions, advice, fatal_changes, regrets, second_machine

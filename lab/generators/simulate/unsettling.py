@@ -4,7 +4,7 @@ They have a random source of their own, so a seed has the same commands and faul
 """
 
 import random
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REPAIRING
 from lab.generators.simulate.copy_faults import ALL_DRAFTS

@@ -1,7 +1,8 @@
 """The kinds of cluster with which a sequence can begin, and how the user selects it."""
 
 import random
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.35", "3.5.36", "3.6.16", "3.6.17")
 BEFORE_3_5 = ("3.1.20", "3.2.32", "3.3.27", "3.4.45")

@@ -3,7 +3,7 @@
 import argparse
 import gc
 from collections import Counter, defaultdict
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.stores.events import live
 from lab.generators.stores.real import real_hosts

@@ -8,7 +8,8 @@ import base64
 import json
 import os
 import re
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 

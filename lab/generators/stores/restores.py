@@ -1,7 +1,7 @@
 """Runs a restore, answers its questions with the printed commands, and judges the outcome."""
 
 import shlex
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.stores import reasons
 from lab.generators.stores.life import KILLED, REFUSED, printed

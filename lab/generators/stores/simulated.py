@@ -5,7 +5,7 @@ import io
 import os
 import pickle
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,8 @@
 """Draws a team's cluster, and what happens to it in which hour."""
 
 import random
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from lab.generators.years.faults import FAULTS

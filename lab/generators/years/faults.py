@@ -3,7 +3,7 @@
 import os
 import re
 from contextlib import ExitStack, chdir
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import only_run

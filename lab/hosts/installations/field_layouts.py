@@ -4,7 +4,7 @@ directory. `foreign_layouts.build` installs them."""
 from __future__ import annotations
 
 import re
-from dataclasses import replace
+from copy import replace
 
 from lab.hosts.installations.foreign_layouts import (
     DEBIAN,

@@ -4,9 +4,10 @@ import os
 import stat
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.atomic_writes import Owner, acl_of, staged, write_private
 from etcdpilot.files.permissions import Weakness, find_weakness, make_directory, opened_directory
@@ -23,8 +24,7 @@ from etcdpilot.state.records import CLIENT_CA
 from etcdpilot.state.rotation import all_authorities
 
 
-@dataclass(frozen=True, slots=True)
-class NewFile:
+class NewFile(Struct, frozen=True):
     """A file for a client. `mode`: if no existing file is replaced."""
 
     name: str

@@ -4,7 +4,7 @@ works."""
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.certificates import files_of
 from etcdpilot.applying.consumer_checks import lasting_failure, until_it_works

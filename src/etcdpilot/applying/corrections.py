@@ -1,7 +1,7 @@
 """Corrects members in their own files, watches them start, and takes a failed correction back."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.members import PATIENCE

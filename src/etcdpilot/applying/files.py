@@ -2,7 +2,7 @@
 or stop members."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.certificate_reload import replace_and_prove, served_files, working_ports
 from etcdpilot.applying.certificates import materialise

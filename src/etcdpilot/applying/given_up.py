@@ -7,7 +7,8 @@ outage. Files are read only beside a member that was down, which may have anothe
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.old_members import Hosts

@@ -28,7 +28,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.concurrency import cancel_all
@@ -61,8 +62,7 @@ FRESH_SECONDS = 15.0
 ANSWER_SECONDS = 15.0
 
 
-@dataclass(frozen=True, slots=True)
-class Moment:
+class Moment(Struct, frozen=True):
     """The same moment by two clocks: one that also runs while the machine sleeps, and the
     wall's."""
 

@@ -6,7 +6,7 @@ has passed.
 """
 
 import posixpath
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.concurrency import gather_all

@@ -8,10 +8,11 @@ import subprocess
 import tempfile
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
+
+from msgspec import Struct
 
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import require_trusted
@@ -27,8 +28,7 @@ LAST_WORDS = 600  # characters of its standard error that a message shows
 AGAIN = "then run the same command again."
 
 
-@dataclass(frozen=True, slots=True)
-class OutsideAuthority:
+class OutsideAuthority(Struct, frozen=True):
     """`certificates`: that of the CA, followed by its chain."""
 
     command: SigningCommand

@@ -7,7 +7,8 @@ noted as a problem, and stops no plan.
 import asyncio
 from collections.abc import Collection, Iterable
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.applying import consumers, failover
 from etcdpilot.applying.consumer_checks import RESTARTED_SECONDS, check_since, lasting_failure

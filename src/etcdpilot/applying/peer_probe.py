@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME
 from etcdpilot.applying.certificates import issuer_of
@@ -38,8 +40,7 @@ PASSING = (HandshakeOutcome.REFUSED, HandshakeOutcome.CLOSED, HandshakeOutcome.T
 ABOUT_US = (HandshakeOutcome.CLIENT_MISSING,)
 
 
-@dataclass(frozen=True, slots=True)
-class Way:
+class Way(Struct, frozen=True):
     """A connection from the host of one member to a peer URL of another."""
 
     of: str

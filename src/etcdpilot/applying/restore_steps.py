@@ -7,7 +7,7 @@ start. So no record ever says less than has happened.
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, nullcontext, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 

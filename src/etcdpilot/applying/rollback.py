@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable
 from contextlib import aclosing, suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.last_runs import last_run, record_configured_releases, record_next_release

@@ -6,7 +6,7 @@ have started another one, so an answer proves nothing.
 
 import os
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.rollback import require_others_running, roll_back_all

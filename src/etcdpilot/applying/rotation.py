@@ -7,7 +7,7 @@ enough, because a member that was not restarted does not trust a new authority.
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from typing import assert_never
 

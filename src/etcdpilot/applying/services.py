@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.hung_members import HangDetector, require_lasting_data, restart_if_suspended

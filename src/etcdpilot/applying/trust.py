@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME, SignerChanged, issuing
 from etcdpilot.model.advice import Command, Remedy
@@ -36,8 +37,7 @@ DEADLINE = 20.0
 NO_WAY = (HandshakeOutcome.REFUSED, HandshakeOutcome.UNREACHABLE, HandshakeOutcome.TIMEOUT)
 
 
-@dataclass(frozen=True, slots=True)
-class Listener:
+class Listener(Struct, frozen=True):
     member: str
     role: str  # client, peer
     authority: str

@@ -3,7 +3,7 @@
 import asyncio
 import posixpath
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.applying.context import StepContext

@@ -22,9 +22,11 @@ import re
 import shutil
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+
+from msgspec import Struct, field
 
 from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import (
@@ -65,8 +67,7 @@ HOST_SKEW = timedelta(minutes=5)  # between the timers of members, which run at 
 SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
 
-@dataclass(frozen=True, slots=True)
-class StoredBackups:
+class StoredBackups(Struct, frozen=True):
     """The judgement that all commands share. It rests on manifests, sizes and the marks of earlier
     checks. `backups` are complete, trusted and of this cluster, from old to new."""
 
@@ -170,8 +171,7 @@ def may_be_newer(name: str, own: Sequence[Manifest], *, was_restored: bool = Fal
     )
 
 
-@dataclass(frozen=True, slots=True)
-class StoreListing:
+class StoreListing(Struct, frozen=True):
     """`manifests` has, by the name of each backup, its manifest or why that cannot be read.
     `noted` names those that the state expects here."""
 

@@ -16,11 +16,12 @@ An export of the v2 store has `"api": "v2"` in its head, and further kinds of li
 import base64
 import binascii
 import json
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
+from msgspec import Struct
+
 from etcdpilot.files.user_files import json_mistake
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.v2_api import V2Logins
@@ -28,16 +29,14 @@ from etcdpilot.model.etcd.v2_api import V2Logins
 FORMAT, VERSION = "keys", 1
 
 
-@dataclass(frozen=True, slots=True)
-class Head:
+class Head(Struct, frozen=True):
     prefix: bytes
     revision: int
     keys: int
     api: str = "v3"
 
 
-@dataclass(frozen=True, slots=True)
-class LeaseLine:
+class LeaseLine(Struct, frozen=True):
     """A lease that keys of this export had: its ID there, and the seconds it was granted for (-1
     where it had ended)."""
 
@@ -45,8 +44,7 @@ class LeaseLine:
     granted_ttl: int
 
 
-@dataclass(frozen=True, slots=True)
-class Pair:
+class Pair(Struct, frozen=True):
     """`lease` is that of the exported cluster; 0 without one."""
 
     key: bytes
@@ -58,14 +56,12 @@ class Pair:
         return len(self.key) + len(self.value)
 
 
-@dataclass(frozen=True, slots=True)
-class V2Directory:
+class V2Directory(Struct, frozen=True):
     key: bytes
     lease: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class End:
+class End(Struct, frozen=True):
     keys: int
 
 

@@ -3,9 +3,11 @@
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
@@ -28,8 +30,7 @@ from etcdpilot.model.units import time_text
 STAMP = re.compile(r".*-(\d{8}T\d{6}Z)\.db")
 
 
-@dataclass(frozen=True, slots=True)
-class HostSnapshot:
+class HostSnapshot(Struct, frozen=True):
     member: str
     directory: str
     name: str
@@ -38,8 +39,7 @@ class HostSnapshot:
     taken_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class NotKept:
+class NotKept(Struct, frozen=True):
     """A snapshot that was damaged or could not be read. `name`: empty if the host does not answer,
     so that its other snapshots have to wait."""
 

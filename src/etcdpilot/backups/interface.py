@@ -12,6 +12,8 @@ from pathlib import Path
 from time import monotonic
 from typing import Protocol
 
+from msgspec import Struct
+
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, NamedRefusal, SpecError
 from etcdpilot.state.store_patience import store_deadline
@@ -22,14 +24,12 @@ NAME = re.compile(rf"{PART}(?:/{PART}){{0,7}}")
 CHUNK = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class StoredFile:
+class StoredFile(Struct, frozen=True):
     name: str
     size: int
 
 
-@dataclass(frozen=True, slots=True)
-class Protection:
+class Protection(Struct, frozen=True):
     """What a store does against the deletion of a file."""
 
     lock: str = ""  # such as `locked until 2027-01-31 12:00 UTC`

@@ -10,11 +10,15 @@ from __future__ import annotations
 import os
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+import msgspec
+from msgspec import Struct
 
 from etcdpilot.files.user_files import read_text
 from etcdpilot.model.errors import SpecError
@@ -44,11 +48,10 @@ class Sealing:
     signer: SigningKey | None = field(default=None, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
-class Keyring:
+class Keyring(Struct, frozen=True):
     """`state`: None without a cluster file."""
 
-    settings: BackupKeys = field(default_factory=BackupKeys)
+    settings: BackupKeys = msgspec.field(default_factory=BackupKeys)
     state: StateFolder | None = None
     recovery_key: str = ""
 

@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import pairwise
+
+from msgspec import Struct, field
 
 from etcdpilot.backups.timelines import Ancestors, Timelines
 from etcdpilot.backups.timelines import timeline_of as timeline_of
@@ -39,8 +40,7 @@ class UnclearLineage(NamedRefusal):
     promise = code
 
 
-@dataclass(frozen=True, slots=True)
-class Lineage:
+class Lineage(Struct, frozen=True):
     """`timelines`: how each has ended, the oldest first. Empty if the state knows no cluster."""
 
     timelines: Mapping[str, TimelineEnd | None] = field(default_factory=dict)
@@ -107,8 +107,7 @@ def request_running_cluster(state: StateFolder | None, cluster_id: int) -> None:
         REQUESTED.set(as_hex(cluster_id))
 
 
-@dataclass(frozen=True, slots=True)
-class Attribution:
+class Attribution(Struct, frozen=True):
     """The files of one name in a store that a command is about. `lineages`: by timeline, as far as
     manifests name them; those of earlier releases do not."""
 

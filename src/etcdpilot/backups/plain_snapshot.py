@@ -11,8 +11,10 @@ import tempfile
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass, field, replace
+from copy import replace
 from pathlib import Path
+
+from msgspec import Struct, field
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
@@ -46,8 +48,7 @@ WAL_APPLIED = "The WAL of this data directory was applied to a copy of its datab
 UNCHECKED_VALUES = "A data directory has no checksum, so a damaged value would go unnoticed."
 
 
-@dataclass(frozen=True, slots=True)
-class BackupInput:
+class BackupInput(Struct, frozen=True):
     """`name`: what the user has called it. `notes`: sentences about how `path` was made of that. If
     it `is_temporary`, it is deleted when the command ends. `unchecked`: a sentence about what its
     SHA-256 does not vouch for, because etcdpilot has made the file from data that has none."""

@@ -7,11 +7,14 @@ import configparser
 import json
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
+
+from msgspec import Struct
 
 from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.model.addresses import is_address
@@ -53,8 +56,7 @@ class StoreAccess:
     arguments: dict[str, Any] = field(default_factory=dict, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
-class Provider:
+class Provider(Struct, frozen=True):
     """`secrets` and `settings`: the variables that it reads, which a timer needs too."""
 
     scheme: str

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime, timedelta
 from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
 from etcdpilot.backups.directory import give_name
@@ -43,8 +45,7 @@ if TYPE_CHECKING:
 REPORT_SECONDS = 0.5
 
 
-@dataclass(frozen=True, slots=True)
-class Saved:
+class Saved(Struct, frozen=True):
     """A new backup. `where`: its URL or path. `fresh`: False if the same backup already existed.
     `warnings`: what the cluster has, and the backup does not."""
 

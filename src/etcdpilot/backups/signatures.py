@@ -2,9 +2,11 @@
 has the digests of all files of its backup, so its signature covers them."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.backups.keyring import WITHOUT_SIGNATURE, Keyring, Sealing
 from etcdpilot.libs.snapshot.values import Manifest, Signature
@@ -13,8 +15,7 @@ PURPOSE = "etcdpilot/manifest/1"
 Document = Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class Authenticity:
+class Authenticity(Struct, frozen=True):
     """`doubt`: why the signature proves nothing, as a clause; empty if it does, or if none is
     expected. `unknown_signer`: its key, if the signature itself is right."""
 

@@ -4,12 +4,12 @@ state comes from an export."""
 import json
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.backups.catalogue import SPARED, StoredBackups, is_foreign
 from etcdpilot.backups.interface import read_all
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.spec.backups import FullerBackup
 
 
@@ -22,7 +22,9 @@ async def read_spared(stored: StoredBackups) -> list[FullerBackup]:
                 continue
             fuller = FullerBackup(backup.name, backup.keys, "", 0)
             with suppress(ValueError, RecursionError, EtcdpilotError):
-                mark = decode(FullerBackup, json.loads(await read_all(store, backup.name + SPARED)))
+                mark = from_json(
+                    FullerBackup, json.loads(await read_all(store, backup.name + SPARED))
+                )
                 fuller = replace(fuller, timeline=mark.timeline, emptied_at=mark.emptied_at)
             spared.append(fuller)
     return spared
@@ -36,6 +38,6 @@ async def mark_spared(stored: StoredBackups, deletions: Iterable[FullerBackup]) 
             mark, fuller = backup.name + SPARED, undecided.get(backup.name)
             with suppress(EtcdpilotError):
                 if fuller and mark not in alone.files:
-                    await store.put(mark, json.dumps(encode(fuller, tagged=False)).encode())
+                    await store.put(mark, json.dumps(to_json(fuller)).encode())
                 elif not fuller and mark in alone.files and not is_foreign(store, backup):
                     await store.delete(mark)

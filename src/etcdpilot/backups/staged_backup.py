@@ -9,9 +9,12 @@ import os
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.backups.keyring import Sealing
 from etcdpilot.backups.signatures import signed
@@ -25,8 +28,7 @@ from etcdpilot.model.errors import HostFailed
 PIECE = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class Draft:
+class Draft(Struct, frozen=True):
     """A file that is not a backup yet. It is written through the descriptor, because other users
     who can write to the directory could replace the file at its path."""
 

@@ -1,7 +1,7 @@
 """Ties backups to the state: a manifest and a copy of the state say which CAs they belong to."""
 
 from collections.abc import Collection
-from dataclasses import replace
+from copy import replace
 from hashlib import sha256
 from itertools import takewhile
 

@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
+from msgspec import Struct
+
 from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, is_foreign, mark_verdict
 from etcdpilot.backups.interface import SnapshotStore, StoreFailed
 from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
@@ -24,8 +26,7 @@ COPIED_WITHIN = timedelta(seconds=5)  # by a recorder that runs
 UNSIGNED = "Some segments are not signed. To restore from them, add --without-signature."
 
 
-@dataclass(frozen=True, slots=True)
-class CheckedCopy:
+class CheckedCopy(Struct, frozen=True):
     """A backup or a chain in one store, or a file. `damaged` names backups and segments."""
 
     name: str

@@ -1,7 +1,7 @@
 """Opens a backup store by its URL: a path, `file:///…`, `s3://…`, `gs://…` or `az://…`."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit

@@ -8,9 +8,11 @@ histories, and none of them is newer than another.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from copy import replace
 from datetime import datetime
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.origins import TimelineEnd
@@ -37,8 +39,7 @@ def order_in_timeline(manifest: Manifest) -> tuple[int, int, datetime]:
     return manifest.revision, manifest.state.generation if manifest.state else 0, manifest.taken_at
 
 
-@dataclass(frozen=True, slots=True)
-class Timelines:
+class Timelines(Struct, frozen=True):
     ancestors: Mapping[str, Ancestors] = field(default_factory=dict)
     reach: Mapping[str, Reach] = field(default_factory=dict)
 

@@ -6,9 +6,11 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import stored_v2_size, v2_path
 from etcdpilot.backups.interface import NotThere, SnapshotStore, read_all
@@ -27,8 +29,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 
-@dataclass(frozen=True, slots=True)
-class V2Export:
+class V2Export(Struct, frozen=True):
     """Without a `copy`, the API is off, or the `warnings` say why the keys could not be read."""
 
     copy: V2Copy | None = None

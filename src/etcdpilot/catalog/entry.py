@@ -19,13 +19,13 @@ from __future__ import annotations
 
 import tomllib
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
+from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
 from pkgutil import get_data
 from typing import Any
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, instruct, with_commands
 
 FILES = "load clients discovery tls host membership options data peers systemd internal harmless"

@@ -1,10 +1,10 @@
 """Finds the entry for a message."""
 
 import re
+from dataclasses import dataclass
 from functools import cache, lru_cache
 
 from etcdpilot.catalog.entry import RANKS, CatalogEntry, all_entries, entries
-from etcdpilot.libs.values import dataclass
 
 LONGEST = 4000  # characters of a message that are searched
 WORD = re.compile(r"[a-z]+")

@@ -2,7 +2,9 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from copy import replace
+
+from msgspec import Struct, field
 
 from etcdpilot.catalog.entry import CatalogEntry, parse_advice, read_tables
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
@@ -11,8 +13,7 @@ CAUSED_ELSEWHERE = ("no-answer", "waiting", "unknown-lines")
 NEEDS_ACCESS = re.compile(r"`etcdpilot (?!explain|pki check|backup verify)")
 
 
-@dataclass(frozen=True, slots=True)
-class LoggingProgram:
+class LoggingProgram(Struct, frozen=True):
     signs: str = ""  # a regular expression
     look: str = ""  # where to look if the log cannot have the cause
     todo: Mapping[str, str] = field(default_factory=dict)  # for these entries or cures

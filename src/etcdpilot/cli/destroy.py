@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import asdict, replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 import click
+from msgspec.structs import asdict
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say

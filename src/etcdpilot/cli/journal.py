@@ -1,9 +1,9 @@
 """`journal`: shows what was done to the cluster."""
 
 import json
-from dataclasses import asdict
 
 import click
+from msgspec.structs import asdict
 
 from etcdpilot.console.advice import warn
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
+import copy
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -132,7 +132,7 @@ def ask_for_dns_records(
     from etcdpilot.workflows.doctor.dns import domain_of, wait_for
 
     domain = domain_of(grown, None)
-    alone = dataclasses.replace(grown, members=(grown.member(name),))
+    alone = copy.replace(grown, members=(grown.member(name),))
     records = dns_records.records(alone, domain.domain, domain.name)
     click.echo(f"Create these DNS records for {name}:", err=True)
     click.echo(dns_records.bind_zone(records, domain.domain), nl=False, err=True)

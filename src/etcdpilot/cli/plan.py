@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import click

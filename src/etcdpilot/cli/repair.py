@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 import click

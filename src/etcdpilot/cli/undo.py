@@ -6,7 +6,7 @@ That command is `restore`, `repair --rebuild` or `kv undo`, with its own questio
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 import click

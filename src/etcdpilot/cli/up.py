@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import Struct
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.console import documents
@@ -39,8 +40,7 @@ if TYPE_CHECKING:
 DEFAULT_NAME = "dev"
 
 
-@dataclass(frozen=True, slots=True)
-class UpOptions:
+class UpOptions(Struct, frozen=True):
     """The options of `up`; None where an option was not given."""
 
     members: int | None

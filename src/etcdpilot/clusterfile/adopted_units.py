@@ -3,10 +3,11 @@
 import re
 from collections.abc import Iterable, Mapping
 
+from msgspec import Struct
+
 from etcdpilot.clusterfile.fields import SETTING_VALUE
 from etcdpilot.clusterfile.managed_options import RUNTIME_VARIABLE
 from etcdpilot.libs.systemd_files import split_words, unit_settings
-from etcdpilot.libs.values import dataclass
 
 KEPT = re.compile(
     r"(Limit|OOM|ManagedOOM|CPU|IO|BlockIO|Startup|Tasks|NUMA|Allowed|Syslog|LogRate|IPA)\w+"
@@ -30,8 +31,7 @@ OWN_GUARD = re.compile(r"/bin/sh \S+/guard\.sh .*")
 AS_OURS = {("LimitNOFILE", "65536"), ("StandardOutput", "journal"), ("StandardError", "journal")}
 
 
-@dataclass(frozen=True, slots=True)
-class SortedSettings:
+class SortedSettings(Struct, frozen=True):
     kept: Mapping[str, str]
     dropped: tuple[str, ...]  # only names, because values may be secret
 

@@ -1,8 +1,12 @@
-"""A cache of checked cluster files, by the hash of their text. Checking one takes 0.1 s."""
+"""A cache of checked cluster files, by the hash of their text. Checking one takes 0.1 s.
+
+Entries are pickled. Like the binaries beside them, they are used only if no other user can change
+them.
+"""
 
 import hashlib
-import json
 import os
+import pickle
 import sys
 from contextlib import suppress
 from functools import cache
@@ -12,7 +16,6 @@ from etcdpilot import __version__
 from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import is_trusted, make_directory
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.releases.local_binaries import cache_root
 
 MAX_FILES = 200
@@ -25,7 +28,7 @@ def recall(text: str, folder: Path) -> Loaded | None:
     """Return what this code has loaded from this text and folder, or None."""
     try:
         entry = place(text, folder)
-        return decode(Loaded, json.loads(entry.read_text())) if is_trusted(entry) else None
+        return pickle.loads(entry.read_bytes()) if is_trusted(entry) else None
     except Exception:  # there is no entry, or it is damaged in any way
         return None
 
@@ -34,7 +37,7 @@ def keep(text: str, folder: Path, loaded: Loaded) -> None:
     """Save a checked file. Errors are ignored: the file is then checked again next time."""
     try:
         make_directory(place(text, folder).parent)
-        write_private(place(text, folder), json.dumps(encode(loaded)).encode())
+        write_private(place(text, folder), pickle.dumps(loaded))
         forget_old(place(text, folder).parent)
     except OSError:
         return
@@ -42,7 +45,7 @@ def keep(text: str, folder: Path, loaded: Loaded) -> None:
 
 def place(text: str, folder: Path) -> Path:
     name = hashlib.sha256(f"{this_code()}\0{folder.absolute()}\0{text}".encode()).hexdigest()
-    return cache_root() / "loaded" / f"{name[:32]}.json"
+    return cache_root() / "loaded" / f"{name[:32]}.pickle"
 
 
 @cache
@@ -62,6 +65,6 @@ def this_code() -> str:
 
 
 def forget_old(directory: Path) -> None:
-    files = sorted(directory.glob("*.json"), key=lambda path: path.stat().st_mtime)
+    files = sorted(directory.iterdir(), key=lambda path: path.stat().st_mtime)
     for path in files[:-MAX_FILES]:
         path.unlink(missing_ok=True)

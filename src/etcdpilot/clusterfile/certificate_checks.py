@@ -1,7 +1,8 @@
 """Checks settings of the `tls` section for given certificates and authorities."""
 
 from collections.abc import Iterator
-from dataclasses import asdict
+
+from msgspec.structs import asdict
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.draft import ClusterDraft

@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import asdict
 from datetime import timedelta
+
+from msgspec.structs import asdict
 
 from etcdpilot.clusterfile import fields, schema
 from etcdpilot.clusterfile.auth import check_auth

@@ -1,6 +1,6 @@
 """Adds all defaults to the content of a cluster file."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile import schema

@@ -1,7 +1,7 @@
 """Cluster files of external clusters (`hosts.kind: external`), which only say how to reach them,
 and where backups go."""
 
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from etcdpilot.clusterfile import schema

@@ -2,13 +2,13 @@
 
 from typing import NamedTuple
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.errors import Problem
 from etcdpilot.model.spec.cluster import ClusterSpec
 
 
-@dataclass(frozen=True, slots=True)
-class Loaded:
+class Loaded(Struct, frozen=True):
     """The content of a cluster file, and warnings."""
 
     spec: ClusterSpec

@@ -3,10 +3,11 @@
 import errno
 import socket
 from collections.abc import Iterator
-from dataclasses import dataclass
 from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.hosts.port_reservations import Reservations
@@ -22,8 +23,7 @@ FIRST_PORT = 2379
 HIGHEST_PORT = 32000
 
 
-@dataclass(frozen=True, slots=True)
-class LocalClusterOptions:
+class LocalClusterOptions(Struct, frozen=True):
     """Options of `up`. `port` is the first port; None selects free ones."""
 
     name: str

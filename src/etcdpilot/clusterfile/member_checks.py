@@ -1,7 +1,8 @@
 """Checks members, their URLs, and values that two members cannot share."""
 
 from collections.abc import Iterator
-from dataclasses import asdict
+
+from msgspec.structs import asdict
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.draft import ClusterDraft

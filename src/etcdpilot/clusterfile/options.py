@@ -1,7 +1,7 @@
 """Checks etcd's options in the cluster file."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.draft import ClusterDraft

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.consumers import give_secrets

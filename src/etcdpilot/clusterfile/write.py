@@ -3,7 +3,8 @@ quick."""
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.libs.yaml_words import flow, plain_or_quoted
@@ -22,8 +23,7 @@ backup:
   keep: {flow(INITIAL_KEEP)}"""
 
 
-@dataclass(frozen=True, slots=True)
-class LocalMember:
+class LocalMember(Struct, frozen=True):
     """A member of this machine, its two ports, and the loopback address that it listens on."""
 
     name: str

@@ -1,7 +1,7 @@
 """Shows advice for the cluster that this call has selected."""
 
 import sys
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 

@@ -4,16 +4,19 @@ are stable."""
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, is_dataclass
+from dataclasses import fields, is_dataclass
 from datetime import datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
+from msgspec.structs import asdict
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
-from etcdpilot.model.codec import encode
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
 
@@ -105,7 +108,7 @@ def backups_document(backups: Backups, cluster: Selection | None = None) -> dict
     here."""
     newest, every = backups.newest, backups.wanted_every
     return {
-        "newest": encode(newest, tagged=False),
+        "newest": to_json(newest),
         "age": None if backups.age is None else round(backups.age.total_seconds()),
         "wanted_every": None if every is None else round(every.total_seconds()),
         "overdue": backups.overdue,
@@ -116,7 +119,7 @@ def backups_document(backups: Backups, cluster: Selection | None = None) -> dict
 
 
 def member_document(row: MemberRow) -> dict[str, Any]:
-    document: dict[str, Any] = encode(row, selection(), tagged=False)
+    document: dict[str, Any] = to_json(row, selection())
     return document
 
 
@@ -183,9 +186,8 @@ def membership_document(membership: Membership) -> dict[str, Any]:
 
 
 def event_line(event: Event) -> str:
-    fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
     found: dict[str, Any] = {"event": type(event).__name__.lower()}
-    for name, value in fields.items():
+    for name, value in asdict(event).items():
         if name == "step":
             found.update(step_document(value))
         else:
@@ -200,12 +202,14 @@ def plain(value: object) -> object:
         return value.value
     if isinstance(value, datetime):
         return value.isoformat()
-    if is_dataclass(value) and not isinstance(value, type):
+    if isinstance(value, Struct):
         return asdict(value)
+    if is_dataclass(value):
+        return {each.name: getattr(value, each.name) for each in fields(value)}
     return str(value)
 
 
 def fields_of(value: object, *names: str) -> dict[str, Any]:
     """These attributes. They are named, so that a new field does not appear in the output by
     itself."""
-    return {name: encode(getattr(value, name), selection(), tagged=False) for name in names}
+    return {name: to_json(getattr(value, name), selection()) for name in names}

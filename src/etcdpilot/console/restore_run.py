@@ -3,7 +3,8 @@
 import asyncio
 import time
 from contextlib import ExitStack, nullcontext
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cache, partial
 from itertools import takewhile

@@ -1,7 +1,7 @@
 """Puts a cause before its consequence, although the consequence is the more severe finding."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.model.advice import Command, Remedy

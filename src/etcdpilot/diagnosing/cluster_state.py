@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex

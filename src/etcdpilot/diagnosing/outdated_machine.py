@@ -1,7 +1,7 @@
 """What is certain although this machine may have outdated addresses, CAs or passwords."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.database import data

@@ -1,7 +1,7 @@
 """Turns the timer's open problems into findings, so that `doctor` shows what the timer has sent."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.rules import by_severity

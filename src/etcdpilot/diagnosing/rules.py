@@ -1,7 +1,7 @@
 """Runs all rules over the evidence, and puts their findings in order."""
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing import desired
 from etcdpilot.diagnosing.causes import (

@@ -3,7 +3,7 @@
 import base64
 import re
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.interface import HostFacts, HostQuery
 from etcdpilot.libs.wal.head import owner

@@ -1,6 +1,6 @@
 """A member that is a static pod of kubeadm, on a node that is reached with SSH."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.drivers.host_facts import certificates
 from etcdpilot.drivers.systemd import SystemdDriver

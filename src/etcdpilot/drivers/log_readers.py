@@ -9,8 +9,9 @@ from functools import partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec import Struct
+
 from etcdpilot.libs.log_formats import parse_record, unwrap
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.state.installed import LogSource
@@ -84,15 +85,13 @@ class LogReader(Protocol):
         """The last lines and all further ones, in pieces of whole lines, also across restarts."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogPiece:
+class LogPiece(Struct, frozen=True):
     content: bytes = b""
     place: str = ""
     offset: str = "0"
 
 
-@dataclass(frozen=True, slots=True)
-class HostLog:
+class HostLog(Struct, frozen=True):
     run: RunScript
     log: LogSource
     host: str  # empty for this machine
@@ -153,8 +152,7 @@ class HostLog:
         return LogPiece(content, found, offset.decode(errors="replace") or last.offset)
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerLog:
+class ContainerLog(Struct, frozen=True):
     api: KubeApi
     namespace: str
     pod: str

@@ -4,7 +4,8 @@ import posixpath
 import re
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.drivers.host_facts import host_observation, question_for

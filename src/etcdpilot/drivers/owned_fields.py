@@ -7,8 +7,9 @@ import hashlib
 import json
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.kube.client import KubeApi, address_of
 from etcdpilot.kube.errors import KubeRejected
@@ -25,8 +26,7 @@ INDIVISIBLE = ("selector", "readinessProbe", "updateStrategy", "env", "volumes")
 LONGEST_VALUE = 70
 
 
-@dataclass(frozen=True, slots=True)
-class OwnedField:
+class OwnedField(Struct, frozen=True):
     path: Path
     wanted: object
     live: object  # None if it is missing

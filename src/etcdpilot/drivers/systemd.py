@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from etcdpilot.drivers.on_host import HostDriver

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,7 +14,6 @@ from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.dialer import answer_to, client_hello
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.learners import RaftRoles
 
 if TYPE_CHECKING:

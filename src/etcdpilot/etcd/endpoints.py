@@ -3,10 +3,9 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 
 DEFAULT_PORT = 2379

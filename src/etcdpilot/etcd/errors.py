@@ -7,9 +7,9 @@ sent and may have been carried out; check before you repeat it. `Rejected`: etcd
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.unreachable import NoAnswer

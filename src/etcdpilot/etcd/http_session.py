@@ -13,13 +13,13 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
 from weakref import WeakKeyDictionary
 
+from msgspec import Struct
 lazy import h11
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.tls_context import client_context
 from etcdpilot.libs.request_log import traced
-from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import TlsCredentials
@@ -37,8 +37,7 @@ class NotHttp(ValueError):
         super().__init__("its answer is not HTTP")
 
 
-@dataclass(frozen=True, slots=True)
-class HttpResponse:
+class HttpResponse(Struct, frozen=True):
     """`date`: the header of that name. `seen`: when it arrived here. `cluster_id`: from the header
     that peer ports send."""
 

@@ -10,8 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
+from msgspec import Struct
+
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 
@@ -20,8 +21,7 @@ PIECE = 2**20  # of an open file that is copied
 ACL = "system.posix_acl_access"
 
 
-@dataclass(frozen=True, slots=True)
-class Owner:
+class Owner(Struct, frozen=True):
     """Numeric user and group of a file."""
 
     user: int

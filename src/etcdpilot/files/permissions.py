@@ -16,8 +16,9 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path, PurePath
 
+from msgspec import Struct
+
 from etcdpilot.libs.durable_files import make_directory as make_directory
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 
@@ -35,8 +36,7 @@ STAFF = "staff"
 MAC_ADMINISTRATORS = ("wheel", "admin")
 
 
-@dataclass(frozen=True, slots=True)
-class Weakness:
+class Weakness(Struct, frozen=True):
     """`place` is a file or directory that others can change; `remedy` says how to prevent it."""
 
     place: str

@@ -7,11 +7,12 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Protocol
 
+from msgspec import Struct
+
 from etcdpilot.files.environment import child_environment, user_command_environment
 from etcdpilot.hosts.scripts.labels import LABEL
 from etcdpilot.hosts.scripts.shell_words import command
 from etcdpilot.hosts.scripts.write import GO_TO, SUFFIX
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
@@ -182,8 +183,7 @@ class Runner(Protocol):
     ) -> bytes: ...
 
 
-@dataclass(frozen=True, slots=True)
-class ConsumerHost:
+class ConsumerHost(Struct, frozen=True):
     """The host of one consumer. HostFailed if it cannot be reached, or if a script fails."""
 
     consumer: ConsumerSpec
@@ -288,8 +288,7 @@ async def open_consumer(consumer: ConsumerSpec) -> AsyncIterator[ConsumerHost]:
         await shell.close()
 
 
-@dataclass(frozen=True, slots=True)
-class ThisMachine:
+class ThisMachine(Struct, frozen=True):
     """Runs scripts here, as the user of etcdpilot."""
 
     name: str

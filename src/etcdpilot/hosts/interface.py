@@ -8,10 +8,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
+from msgspec import Struct
+
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.scripts.snapshots import Listed
 from etcdpilot.hosts.scripts.uninstall import Installation
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import LockState
 from etcdpilot.model.state.observation import DataObservation, Machine, Process, ServiceObservation
@@ -21,8 +22,7 @@ COPY_SECONDS = 1800.0  # for a script that copies the data of a member
 STACK = r"^$|^goroutine [0-9]|^created by |^[^ ]+\(.*\)$|^\s*[^ ]+\.(go|s):[0-9]+( |$)"
 
 
-@dataclass(frozen=True, slots=True)
-class HostQuery:
+class HostQuery(Struct, frozen=True):
     """What to find out about a host, in one round trip."""
 
     unit: str
@@ -37,8 +37,7 @@ class HostQuery:
     wal: str = ""  # the directory of the WAL, if it is not in the data directory
 
 
-@dataclass(frozen=True, slots=True)
-class HostFacts:
+class HostFacts(Struct, frozen=True):
     """The answer to a HostQuery. `version`: the first line of `etcd --version`, or empty."""
 
     machine: Machine
@@ -56,8 +55,7 @@ class HostFacts:
     purge_deletes_data: bool = False  # a purge of Debian's package etcd-server
 
 
-@dataclass(frozen=True, slots=True)
-class Binaries:
+class Binaries(Struct, frozen=True):
     """etcd's programs on this machine, to install in `<library>/etcd-<version>/` with links in
     `bin`."""
 
@@ -67,8 +65,7 @@ class Binaries:
     bin: str
 
 
-@dataclass(frozen=True, slots=True)
-class Restoration:
+class Restoration(Struct, frozen=True):
     """How to restore the data of one member from a snapshot, next to its data directory `data`."""
 
     data: str

@@ -15,7 +15,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writing

@@ -4,12 +4,13 @@ import base64
 import hashlib
 from collections.abc import Mapping, Sequence
 
+from msgspec import Struct
+
 from etcdpilot.hosts.cluster_hosts import kube_of
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeNotFound
 from etcdpilot.kube.interface import NAMESPACE, SECRET, KubeKind, KubeObject
 from etcdpilot.kube.objects import annotations_of
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.client_secrets import KEY, WORKLOAD_KINDS, ClientSecret
@@ -20,8 +21,7 @@ from etcdpilot.model.spec.pods import GROUP
 OWNER_ANNOTATION, WAITING_ANNOTATION = f"{GROUP}/client-of", f"{GROUP}/restart-needed"
 
 
-@dataclass(frozen=True, slots=True)
-class SecretHost:
+class SecretHost(Struct, frozen=True):
     consumer: ConsumerSpec
 
     @property

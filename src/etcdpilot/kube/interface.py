@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, Protocol
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 KubeObject = dict[str, Any]
 ANSWER_SECONDS = 30.0
@@ -12,8 +12,7 @@ PASSING = (500, 502, 503, 504)  # such as an election in its own etcd, or a webh
 OF_KUBELET = (429,)  # there, 5xx means that the node or the pod does not answer
 
 
-@dataclass(frozen=True, slots=True)
-class KubeKind:
+class KubeKind(Struct, frozen=True):
     api_version: str
     name: str
     plural: str
@@ -49,14 +48,12 @@ DEFINITION = KubeKind(
 KINDS = tuple(each for each in list(globals().values()) if isinstance(each, KubeKind))
 
 
-@dataclass(frozen=True, slots=True)
-class KubeChange:
+class KubeChange(Struct, frozen=True):
     type: Literal["ADDED", "MODIFIED", "DELETED"]
     object: KubeObject
 
 
-@dataclass(frozen=True, slots=True)
-class ExecOutcome:
+class ExecOutcome(Struct, frozen=True):
     code: int
     stdout: bytes  # empty if it went to a function
     stderr: bytes  # its end

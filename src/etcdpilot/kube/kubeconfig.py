@@ -7,7 +7,7 @@ import base64
 import binascii
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -18,7 +18,6 @@ from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
 from etcdpilot.files.pem_files import clean_pem, read_pem
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.proxies import proxy_url
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import KUBECONFIG, SECRET
 from etcdpilot.model.sentences import listed

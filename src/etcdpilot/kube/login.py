@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 import yaml

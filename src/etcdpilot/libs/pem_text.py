@@ -7,8 +7,7 @@ end between them. It does not look into a block, so planners may use it. `pem.py
 import binascii
 import re
 from collections.abc import Iterator
-
-from etcdpilot.libs.values import dataclass
+from dataclasses import dataclass
 
 CERTIFICATE, KEY, REQUEST = "CERTIFICATE", "PRIVATE KEY", "CERTIFICATE REQUEST"
 MARKER = re.compile(r"-----(BEGIN|END) ([A-Z0-9 #]{1,64})-----")

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 PART = re.compile(rb"/?[^/:]*[/:]")
 DEEPEST = 12
 # Shares of all bytes. A smaller prefix is part of its parent, which limits the memory.
@@ -16,8 +18,7 @@ WORTH_DIVIDING = 0.1
 LARGE_KEY_SHARE, LARGE_KEY_BYTES = 0.1, 64 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class PrefixSize:
+class PrefixSize(Struct, frozen=True):
     """The content below one prefix. `records` and `record_bytes` count the history too.
 
     `is_rest`: without the longer prefixes that are listed too. `is_key`: exactly this key.

@@ -3,8 +3,8 @@
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from msgspec import Struct
 from yaml import Node
 
 from etcdpilot.files.user_files import json_mistake
@@ -21,8 +21,7 @@ CA_HOURS = 43800.0  # what cfssl gives an authority if the request does not say
 UNITS = {"h": 1.0, "m": 1 / 60, "s": 1 / 3600}
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(Struct, frozen=True):
     """A request for a certificate, or for an authority."""
 
     fragment: Fragment

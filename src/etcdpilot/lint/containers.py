@@ -2,9 +2,10 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from itertools import pairwise
 
+from msgspec import Struct
 from yaml import MappingNode, Node, ScalarNode
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
@@ -23,8 +24,7 @@ SWITCH = re.compile(
 ETCD_IMAGE = re.compile(r"(?:.*/)?etcd(?:-(?:amd64|arm64|arm))?(?:[:@].*)?", re.IGNORECASE)
 
 
-@dataclass(frozen=True, slots=True)
-class WrittenMount:
+class WrittenMount(Struct, frozen=True):
     source: str
     target: str
     volume: str = ""  # of a pod
@@ -33,8 +33,7 @@ class WrittenMount:
         return f"{path}/".startswith(f"{self.target}/") or "$" in self.target
 
 
-@dataclass(frozen=True, slots=True)
-class Container:
+class Container(Struct, frozen=True):
     """`commands`: its own, or those that its shell runs. Without a program of its own, the word of
     the image stands for etcd. `files`: the environment files that it reads."""
 
@@ -203,8 +202,7 @@ def _pod_variable(fragment: Fragment, node: Node, name: str) -> Setting:
     return variable_setting(name, text, name, value_place, place, with_separator(place))
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerRun:
+class ContainerRun(Struct, frozen=True):
     """`docker run`: what runs in the container, and the variables that it gets."""
 
     words: tuple[Word, ...]

@@ -10,8 +10,8 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
+from msgspec import Struct
 from yaml import MappingNode, Node, SequenceNode
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
@@ -40,8 +40,7 @@ class UnsafeCorrection(NamedRefusal):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class FileElement:
+class FileElement(Struct, frozen=True):
     """One word of a command, one variable, or one value with its keys."""
 
     text: str

@@ -1,7 +1,7 @@
 """Applies all rules to all texts, and corrects the texts."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.lint import option_rules
 from etcdpilot.lint.certificate_rules import certificate_findings

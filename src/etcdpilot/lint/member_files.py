@@ -6,7 +6,7 @@ import json
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.lint.fragments import IN_YAML, FragmentKind
 from etcdpilot.lint.manifests import config_key, config_value

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.lint.fragments import FragmentKind
 from etcdpilot.lint.releases import Releases, named

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property
 
+from msgspec import Struct
+
 from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.shell import Word
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place, Statement
@@ -39,8 +41,7 @@ class SettingSource(Enum):
     CONFIG = "configuration file"
 
 
-@dataclass(frozen=True, slots=True)
-class Setting:
+class Setting(Struct, frozen=True):
     """One option. `value` is None if it depends on a variable that is not known here.
 
     `place` reaches from its name to the end of its value. `whole` is what has to be deleted if the

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from copy import replace
 from functools import cached_property
 from itertools import takewhile
+
+from msgspec import Struct
 
 REDIRECTION = re.compile(r"\d*(?:<<<|<<-?|<&|<|>>|>&|>\||>)|&>>?")
 VARIABLE = re.compile(r"\$(?:\{[^}\n]{0,500}\}|\w+|[@*#?!$-])")
@@ -18,8 +20,7 @@ OPERATORS = ";|&()"
 ORDINARY = re.compile(r"""[^ \t\r\n;|&()<>'"\\$`]+""")
 
 
-@dataclass(frozen=True, slots=True)
-class Word:
+class Word(Struct, frozen=True):
     """One word as the program gets it. Variables in it are not replaced."""
 
     text: str
@@ -29,8 +30,7 @@ class Word:
     has_braces: bool = False  # {a,b} without quotes, of which a shell makes several words
 
 
-@dataclass(frozen=True, slots=True)
-class Heredoc:
+class Heredoc(Struct, frozen=True):
     """Text between `<<EOF` and `EOF`, and the file that it is written to, if any. Without quotes
     around the first `EOF`, the shell replaces variables and backslashes in it."""
 
@@ -40,8 +40,7 @@ class Heredoc:
     is_literal: bool
 
 
-@dataclass(frozen=True, slots=True)
-class ScriptCommand:
+class ScriptCommand(Struct, frozen=True):
     """One simple command, with assignments before it."""
 
     words: tuple[Word, ...]

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.lint import cluster_rules, option_rules, source_rules, value_rules
 from etcdpilot.lint.encoding_rules import saving_findings

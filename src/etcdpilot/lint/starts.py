@@ -3,9 +3,11 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from itertools import dropwhile
 
+from msgspec import Struct
 from yaml import Node
 
 from etcdpilot.lint.config_maps import ConfigMaps
@@ -43,8 +45,7 @@ ETCD = re.compile(
 RELEASE = re.compile(r"(?:etcd[-:/]v?|/v)(3\.[0-9]{1,4}\.[0-9]{1,4})")
 
 
-@dataclass(frozen=True, slots=True)
-class ShellCommand:
+class ShellCommand(Struct, frozen=True):
     """A command of a script or an example, without `sudo` and such. `environment` is what it
     inherits from the commands before it."""
 

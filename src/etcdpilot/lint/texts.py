@@ -6,9 +6,12 @@ import re
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cached_property
+
+from msgspec import Struct
 
 from etcdpilot.lint import masked_text
 from etcdpilot.model.advice import Advice
@@ -41,8 +44,7 @@ class Document:
         return masked_text.has_branches(self.text)
 
 
-@dataclass(frozen=True, slots=True)
-class Place:
+class Place(Struct, frozen=True):
     """A part of a document. Both ends are offsets into its text."""
 
     document: Document
@@ -131,8 +133,7 @@ class ByPlace[Item]:
             yield place.document.name, part
 
 
-@dataclass(frozen=True, slots=True)
-class Statement:
+class Statement(Struct, frozen=True):
     """`Environment=` or `export` with its assignments. Without any, both mean something else."""
 
     whole: Place
@@ -140,8 +141,7 @@ class Statement:
     instead: str = ""  # where a shell needs a command
 
 
-@dataclass(frozen=True, slots=True)
-class Edit:
+class Edit(Struct, frozen=True):
     """Replaces the text at a place. A place without a length is where text is inserted.
 
     `removes`: the place of the setting that goes with it. `statement` goes with its last one.
@@ -179,8 +179,7 @@ class Correction(Enum):
         return self in (kinds.LONG_DASH, kinds.BACKSLASH, kinds.COMMENT_IN_VALUE)
 
 
-@dataclass(frozen=True, slots=True)
-class LintFinding:
+class LintFinding(Struct, frozen=True):
     """Something that would fail, or work differently than it looks. `option` is written as in the
     file. `releases` is empty if it holds for all releases of etcd. Without a `correction`, the
     `edits` are a guess, which is shown and never written."""

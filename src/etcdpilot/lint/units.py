@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from itertools import pairwise
+
+from msgspec import Struct
 
 from etcdpilot.libs.systemd_files import (
     COMMENT_LINE,
@@ -21,8 +23,7 @@ ASSIGNMENT = re.compile(r"[A-Z][A-Za-z0-9]+[ \t]*=|\[\w+\]")
 COMMENT = re.compile(r"(?<=[ \t]\\)[ \t]+#.*")  # behind a backslash that was to continue the line
 
 
-@dataclass(frozen=True, slots=True)
-class UnitSetting:
+class UnitSetting(Struct, frozen=True):
     """`Name=value` in a section of a unit."""
 
     section: str
@@ -32,8 +33,7 @@ class UnitSetting:
     value_place: Place
 
 
-@dataclass(frozen=True, slots=True)
-class Unit:
+class Unit(Struct, frozen=True):
     """`joined`: backslashes that join a setting with the next one. `cut`: ends of lines after which
     flags follow that systemd does not see as part of the command."""
 

@@ -3,7 +3,8 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
 from etcdpilot.lint.manifests import BrokenYamlError
@@ -21,8 +22,7 @@ FOR_AN_INSTALLER = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Unchecked:
+class Unchecked(Struct, frozen=True):
     """A line that may concern etcd, and that no rule has seen."""
 
     file: str

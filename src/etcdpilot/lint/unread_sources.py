@@ -4,7 +4,8 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.lint.containers import ETCD_IMAGE, SHELLS, Container, WrittenMount
 from etcdpilot.lint.fragments import Fragment, FragmentKind
@@ -31,8 +32,7 @@ OLD_RELEASE = re.compile(r"etcd(?:-a\w+)?:v?(2\.\d|3\.[0-3])\b")
 WORD_VARIABLE = re.compile(r"\$[{(]?(\w+)")
 
 
-@dataclass(frozen=True, slots=True)
-class UnreadSource:
+class UnreadSource(Struct, frozen=True):
     """`is_needed`: etcd may get options from there, and the user can pass it. Else it is a note."""
 
     place: Place

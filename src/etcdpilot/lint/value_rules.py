@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.lint.fragments import FragmentKind
 from etcdpilot.lint.releases import EVERY_LINE, Releases, failing, named

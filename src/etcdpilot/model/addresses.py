@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
+from dataclasses import dataclass
 from urllib.parse import urlsplit
-
-from etcdpilot.libs.values import dataclass
 
 # Another machine that connects to one of these connects to itself.
 OWN_MACHINE = ("localhost", "::1", "0.0.0.0", "::")

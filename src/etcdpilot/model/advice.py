@@ -15,14 +15,14 @@ from __future__ import annotations
 
 import re
 import shlex
+from abc import ABC
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
-from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Protocol
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.selection import GROUPS, NOT_FINISHED_BY_APPLY, Selection
 from etcdpilot.model.sentences import clean
 
@@ -161,7 +161,7 @@ class UnusualKey:
 Word = str | Placeholder | ShellSyntax | UnusualKey
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, init=False)
 class Command:
     """A command to suggest: `Command("member replace {} HOST", name)`.
 
@@ -181,13 +181,9 @@ class Command:
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
         """Split the template into words, and put the `values` in place of its `{}`."""
-        own = {"words": tuple(words_of(template, values)), "actions": ()}
-        for name, value in (self.__defaults__ | own | fields).items():  # type: ignore[attr-defined]
-            object.__setattr__(self, name, value)
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Let copy and pickle rebuild the command from its fields, and not from a template."""
-        return partial(Command, **{name: getattr(self, name) for name in self.__match_args__}), ()
+        given = {"words": tuple(words_of(template, values))} | fields
+        for name, each in self.__dataclass_fields__.items():
+            object.__setattr__(self, name, given.get(name, each.default))
 
     @classmethod
     def shell(cls, template: str, /, *values: object, remark: str = "") -> Command:
@@ -527,7 +523,16 @@ class Remedy:
 
 
 REPAIR_ON_HOSTS = Command("repair --host HOST…", selects=False)
-Advice = Remedy | str  # a string has no commands in it
+
+if TYPE_CHECKING:
+    Advice = Remedy | str  # a string has no commands in it
+else:
+
+    class Advice(ABC):  # noqa: B024
+        """The same union as one class, because msgspec reads no union with a class of ours."""
+
+    Advice.register(Remedy)
+    Advice.register(str)
 
 
 def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:

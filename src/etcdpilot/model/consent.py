@@ -2,7 +2,8 @@
 
 from typing import NamedTuple
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.lost_writes import Loss
 
 
@@ -14,8 +15,7 @@ class ShownCopy(NamedTuple):
     raft_index: int  # changes of users, roles, leases and v2 keys make no revision
 
 
-@dataclass(frozen=True, slots=True)
-class Consent:
+class Consent(Struct, frozen=True):
     """Belongs to a loss, not to a command, and ends with the run that got it."""
 
     keeps: tuple[str, ...] = ()  # the members of the history that stays; others may be given up

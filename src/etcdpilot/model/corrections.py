@@ -3,9 +3,10 @@
 import posixpath
 import re
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.edits import (
     BinaryEdit,
     EditTarget,
@@ -21,8 +22,7 @@ from etcdpilot.model.edits import (
 WORD = re.compile(r"\s|\S+")
 
 
-@dataclass(frozen=True, slots=True)
-class MemberCorrection:
+class MemberCorrection(Struct, frozen=True):
     """Is recorded on the member's host from the first step until the member runs with it."""
 
     target: EditTarget
@@ -78,8 +78,7 @@ class MemberCorrection:
         return tuple(self.copy_of(each.path) for each in self.files if each.before is not None)
 
 
-@dataclass(frozen=True, slots=True)
-class CorrectionFacts:
+class CorrectionFacts(Struct, frozen=True):
     """Describes a member for the planner. `options` and `has_data` hold after the edits."""
 
     correction: MemberCorrection

@@ -8,11 +8,12 @@ An edit is a guess unless evidence determines it. Only a person may accept a gue
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import field
 from typing import Any, Protocol
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import INDENT, Act, Command, Remedy
+from etcdpilot.model.json_values import Tagged
 from etcdpilot.model.shell_traces import without_inputs
 
 # Any variable of another program may be a secret, if it shares a line with an option of etcd.
@@ -28,8 +29,7 @@ SECRET = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class SpecEdit:
+class SpecEdit(Struct, frozen=True):
     """Sets a key of the cluster file, such as `etcd.version`. The value None removes it.
 
     With a `member`, the key is one of its entry, and the empty key stands for the whole entry.
@@ -63,8 +63,7 @@ class Placed(Protocol):
     def where(self) -> str: ...
 
 
-@dataclass(frozen=True, slots=True)
-class EditTarget:
+class EditTarget(Struct, frozen=True):
     """Names a member that somebody else has installed."""
 
     name: str
@@ -83,8 +82,7 @@ class EditTarget:
         return {"member": self.name, "host": self.host or None}
 
 
-@dataclass(frozen=True, slots=True)
-class Hunk:
+class Hunk(Struct, frozen=True):
     """Replaces lines, or words. `start` counts those before them."""
 
     start: int
@@ -105,8 +103,7 @@ def hunks_between(old: Sequence[str], new: Sequence[str]) -> Iterator[Hunk]:
             yield Hunk(start, tuple(old[start:end]), tuple(new[new_start:new_end]))
 
 
-@dataclass(frozen=True, slots=True)
-class FileEdit:
+class FileEdit(Tagged, frozen=True):
     """Changes a text file of a member. `before` is None if the file is new.
 
     The texts may hold secrets, so only the changed lines are shown.
@@ -114,9 +111,12 @@ class FileEdit:
 
     target: EditTarget
     path: str
-    before: str | None = field(repr=False)
-    after: str = field(repr=False)
+    before: str | None
+    after: str
     is_guess: bool = False
+
+    def __repr__(self) -> str:
+        return f"FileEdit({self.target!r}, {self.path!r})"
 
     @property
     def is_of_file(self) -> bool:
@@ -174,8 +174,7 @@ def shown_line(line: str) -> str:
     return SECRET.sub(r"\1…", VARIABLE.sub(hidden, without_inputs(line)))
 
 
-@dataclass(frozen=True, slots=True)
-class AccessEdit:
+class AccessEdit(Tagged, frozen=True):
     """Changes the owner or the mode of a path, in the words of chown and chmod."""
 
     target: EditTarget
@@ -206,8 +205,7 @@ class AccessEdit:
         return {"kind": "access", **self.target.document, **access}
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceEdit:
+class ServiceEdit(Tagged, frozen=True):
     """Starts the unit of a member with its present files. Every other edit implies this one."""
 
     target: EditTarget
@@ -231,8 +229,7 @@ class ServiceEdit:
         return {"kind": "service", **self.target.document, "unit": self.unit}
 
 
-@dataclass(frozen=True, slots=True)
-class Rejoin:
+class Rejoin(Tagged, frozen=True):
     """Sets the data of a member aside, and lets it join the others as an empty member."""
 
     target: EditTarget
@@ -247,8 +244,7 @@ class Rejoin:
         return {"kind": "rejoin", **self.target.document}
 
 
-@dataclass(frozen=True, slots=True)
-class BinaryEdit:
+class BinaryEdit(Tagged, frozen=True):
     """Installs etcd in the place of a binary that is missing or cannot run."""
 
     target: EditTarget
@@ -267,8 +263,7 @@ class BinaryEdit:
         return {"kind": "binary", **self.target.document, "path": self.path}
 
 
-@dataclass(frozen=True, slots=True)
-class SwapEdit:
+class SwapEdit(Tagged, frozen=True):
     """Exchanges two files, which keep their owners and modes."""
 
     target: EditTarget
@@ -284,8 +279,7 @@ class SwapEdit:
         return {"kind": "swap", **self.target.document, "paths": list(self.paths)}
 
 
-@dataclass(frozen=True, slots=True)
-class SetAside:
+class SetAside(Tagged, frozen=True):
     """Renames data that etcd builds again, such as a database whose WAL has every write."""
 
     target: EditTarget

@@ -8,9 +8,9 @@ running. InternalError: a bug in etcdpilot. Each says what happened, why, and wh
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
 from etcdpilot.model.sentences import clean
 

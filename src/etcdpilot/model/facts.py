@@ -13,7 +13,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import MemberEdit, Placed, Rejoin
 
@@ -68,8 +69,7 @@ COMMANDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Ailment:
+class Ailment(Struct, frozen=True):
     """Describes a fault that one command of etcdpilot cures, with the member that it concerns."""
 
     kind: AilmentKind
@@ -132,8 +132,7 @@ BLOCKED = Ailment(AilmentKind.BLOCKED)
 UNDECIDED = Ailment(AilmentKind.UNDECIDED)
 
 
-@dataclass(frozen=True, slots=True)
-class FindingFacts:
+class FindingFacts(Struct, frozen=True):
     """Holds what code may know about a finding: its ailment, or the edits that would correct it."""
 
     ailment: Ailment | None = None

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.facts import FindingFacts, Fix
 

@@ -1,7 +1,7 @@
 """The kinds of files that users give to etcdpilot, and their limits. docs/reference/input-limits.md
 is generated from this table."""
 
-from etcdpilot.libs.values import dataclass
+from dataclasses import dataclass
 
 KIB, MIB, GIB = 2**10, 2**20, 2**30
 

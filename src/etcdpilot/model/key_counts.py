@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural
 
 
-@dataclass(frozen=True, slots=True)
-class PrefixCount:
+class PrefixCount(Struct, frozen=True):
     """Counts the keys with this prefix that have no longer one in the same list."""
 
     prefix: bytes
@@ -17,8 +17,7 @@ class PrefixCount:
     added: int  # only after
 
 
-@dataclass(frozen=True, slots=True)
-class KeyCounts:
+class KeyCounts(Struct, frozen=True):
     """Is the result of a comparison. It has neither values nor whole keys."""
 
     prefixes: tuple[PrefixCount, ...]

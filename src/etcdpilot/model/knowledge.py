@@ -4,22 +4,21 @@
 """
 
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.unreachable import NoAnswer
 
 
-@dataclass(frozen=True, slots=True)
-class Known[T_co]:
+class Known[T_co](Struct, frozen=True):
     """The value was read."""
 
     value: T_co
 
 
-@dataclass(frozen=True, slots=True)
-class Absent:
+class Absent(Struct, frozen=True):
     """There is no such thing."""
 
 

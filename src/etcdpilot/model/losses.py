@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import field
 from datetime import datetime
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.record_conflicts import RecordConflict
@@ -38,8 +38,7 @@ class CopyOrigin(Enum):
     KEPT = "kept"
 
 
-@dataclass(frozen=True, slots=True)
-class LossCause:
+class LossCause(Struct, frozen=True):
     member: str
     trouble: DataTrouble
     path: str = ""
@@ -55,8 +54,7 @@ class LossCause:
         return f"The data{whose}{where} is {self.trouble.value}{detail}."
 
 
-@dataclass(frozen=True, slots=True)
-class ListedCopy:
+class ListedCopy(Struct, frozen=True):
     """Is the row of one copy in a `LossReport`. None and "" mean not known."""
 
     name: str
@@ -94,8 +92,7 @@ class ListedCopy:
         return self.keys == 0
 
 
-@dataclass(frozen=True, slots=True)
-class KeyLoss:
+class KeyLoss(Struct, frozen=True):
     """Says what becomes of the keys of `given_up` if the cluster goes on with `used`."""
 
     given_up: ListedCopy
@@ -135,8 +132,7 @@ class KeyLoss:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class LossReport:
+class LossReport(Struct, frozen=True):
     """Is shown before a question, in the order of its fields. It has no value of any key."""
 
     now: datetime

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from datetime import datetime, timedelta
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.spec.backups import duration_of
 
 LATEST = "latest"
@@ -24,11 +26,10 @@ class UnclearTime(ValueError):
     """The text has the form of a time, but does not name exactly one moment."""
 
 
-@dataclass(frozen=True, slots=True)
-class PastMoment:
+class PastMoment(Struct, frozen=True):
     """A time or a revision. With neither, the last one that was recorded. `words`: as typed."""
 
-    time: datetime | None = None
+    time: AwareTime | None = None
     revision: int = 0
     words: str = ""
 

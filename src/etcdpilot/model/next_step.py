@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Self
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import (
     REPAIR_ON_HOSTS,
     Advice,
@@ -91,8 +93,7 @@ class Means(Enum):
     TLS_CHANGE = auto()  # the others finish a change of `tls.mode`
 
 
-@dataclass(frozen=True, slots=True)
-class Repair:
+class Repair(Struct, frozen=True):
     """Describes a change that `repair` can make: its `edits` of files, followed by its `command`.
 
     `cause` is the finding that it cures, and `remedy` only words it for people. Unless it is the

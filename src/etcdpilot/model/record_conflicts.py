@@ -1,14 +1,14 @@
 """Describes records that differ between two copies of the data, although they have one revision."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import clean, listed, printable
 from etcdpilot.model.units import plural
 
 NAMED_KEYS = 10
 
 
-@dataclass(frozen=True, slots=True)
-class RecordConflict:
+class RecordConflict(Struct, frozen=True):
     """Says in which keys the data of a member contradicts another copy, and what came of that."""
 
     member: str

@@ -7,12 +7,12 @@ the answer: a `Cure`, such as a start or a rejoin, and the members that get it.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import replace
+from copy import replace
 from enum import Enum, auto
 from itertools import chain
 from typing import NamedTuple
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
 class HostState(Enum):
@@ -117,8 +117,7 @@ class MemberPicture(NamedTuple):
 MemberTest = Callable[[MemberPicture], bool]
 
 
-@dataclass(frozen=True, slots=True)
-class Picture:
+class Picture(Struct, frozen=True):
     """Sums up a whole cluster at one moment, as the only input of the rule table.
 
     It holds verdicts, such as "this member's data is unusable", and nothing of a platform. There

@@ -4,7 +4,7 @@ Nothing here chooses a step.
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError

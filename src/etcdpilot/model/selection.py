@@ -1,9 +1,8 @@
 """How the user has selected a cluster, and which commands can be given the same options."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from itertools import pairwise
-
-from etcdpilot.libs.values import dataclass
 
 # A test compares these with the command line. A group stands for all its commands. The commands
 # that are in neither set take only -f and --state.

@@ -5,7 +5,7 @@ command for that ailment is printed as it is only if the table has chosen it too
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import field
 from typing import TYPE_CHECKING
 
+from msgspec import Struct, field
+
 from etcdpilot.libs.prompts import timeout_after_questions
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.inputs import CLUSTER_FILE
+from etcdpilot.model.json_values import from_json
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.rendering.marker import generation_path
 
@@ -22,8 +22,7 @@ if TYPE_CHECKING:
 ANSWER_SECONDS = 15.0  # after the login
 
 
-@dataclass(frozen=True, slots=True)
-class HostGenerations:
+class HostGenerations(Struct, frozen=True):
     """By member, for the hosts that have answered. None: it has none, or a damaged one.
 
     `failures` says for each of the others why it has not.
@@ -69,7 +68,7 @@ async def generation_on(name: str, wanted: ClusterSpec, hosts: ClusterHosts) -> 
     try:
         async with timeout_after_questions(ANSWER_SECONDS):
             await host.fetch(generation_path(wanted, wanted.machine(name)), keep)
-        generation: Generation = decode(Generation, json.loads(content))
+        generation: Generation = from_json(Generation, json.loads(content))
     except FileNotFoundError, ValueError, RecursionError:
         return None
     return generation

@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import re
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import MemberUrl, is_address
@@ -28,8 +29,7 @@ SECONDS = 5.0
 PORT = 53
 
 
-@dataclass(frozen=True, slots=True)
-class NameFiles:
+class NameFiles(Struct, frozen=True):
     """The DNS servers of a host and its /etc/hosts. `closed`: no server can be asked from here."""
 
     resolvers: tuple[str, ...]
@@ -37,8 +37,7 @@ class NameFiles:
     closed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class DnsAnswers:
+class DnsAnswers(Struct, frozen=True):
     """The answers of one DNS server: the SRV records for peers, and the addresses of the members'
     names."""
 

@@ -6,7 +6,7 @@ import hashlib
 import ssl
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -3,10 +3,10 @@
 import asyncio
 import os
 from collections.abc import Collection
-from dataclasses import dataclass
 from pathlib import Path
 
 from google_crc32c import extend
+from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, Leaf
@@ -41,8 +41,7 @@ OTHER_TABLES = 32 << 10  # bytes
 VERIFIED: dict[tuple[int | bytes, ...], str] = {}
 
 
-@dataclass(frozen=True, slots=True)
-class Terms:
+class Terms(Struct, frozen=True):
     """Says what a snapshot is checked against, and which checks the user has waived.
 
     `clusters` has all IDs that the cluster has or had, in hex. It is empty if none is known.

@@ -8,10 +8,10 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
+from msgspec import Struct
 
 from etcdpilot.libs.pem import certificate_blocks, certificate_request
 from etcdpilot.libs.pem_text import PemError
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind
 from etcdpilot.model.state.locks import printable
@@ -84,8 +84,7 @@ def _facts(certificate: x509.Certificate) -> CertificateFacts:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class RequestFacts:
+class RequestFacts(Struct, frozen=True):
     """What a certificate request asks for."""
 
     common_name: str

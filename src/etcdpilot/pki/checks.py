@@ -6,10 +6,11 @@ Nothing here opens a file, a connection or a key: the caller passes in what it h
 
 import ipaddress
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
@@ -29,8 +30,7 @@ from etcdpilot.pki.remedies import IssuedBy, issue_again, replace_authority
 ANY_USAGE = "any"
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateContext:
+class CertificateContext(Struct, frozen=True):
     """What a certificate is used for, and what is known about its surroundings."""
 
     where: str  # such as "etcd-0 /etc/etcd/tls/server.crt"

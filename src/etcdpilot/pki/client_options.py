@@ -1,15 +1,15 @@
 """What the user asks for in a client certificate, and where its files go."""
 
-from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.atomic_writes import Owner
 from etcdpilot.model.spec.certificates import DistinguishedName
 
 
-@dataclass(frozen=True, slots=True)
-class ClientOptions:
+class ClientOptions(Struct, frozen=True):
     """`name`: of the files. `force`: overwrite other files.
 
     Without a common name or an organisation, a renewal keeps those of the certificate that it

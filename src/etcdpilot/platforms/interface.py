@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -21,8 +23,7 @@ from etcdpilot.rendering.options import Options
 from etcdpilot.rendering.process_options import options_in_force
 
 
-@dataclass(frozen=True, slots=True)
-class BackupTimer:
+class BackupTimer(Struct, frozen=True):
     """`link`: a file that exists while it is enabled. `snapshots`: where it writes."""
 
     name: str

@@ -1,7 +1,7 @@
 """Members as processes of this machine. Each has a folder with its name, and a script in it."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.plans.plans import PlanningInput, Refusal

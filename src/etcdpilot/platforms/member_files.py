@@ -2,7 +2,7 @@
 
 import hashlib
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec

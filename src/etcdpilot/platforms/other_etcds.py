@@ -2,9 +2,10 @@
 of them."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -16,8 +17,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.ownership import belongs_to
 
 
-@dataclass(frozen=True, slots=True)
-class InTheWay:
+class InTheWay(Struct, frozen=True):
     """Another etcd on the host of `member`, and what both would use, by key of the cluster file."""
 
     member: MemberSpec

@@ -10,7 +10,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from importlib.util import find_spec
 from itertools import chain

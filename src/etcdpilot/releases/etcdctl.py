@@ -6,8 +6,9 @@ if the user passes the flag.
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.model.advice import Command, Remedy
@@ -24,8 +25,7 @@ from etcdpilot.releases.local_binaries import (
 from etcdpilot.state.directory import StateFolder
 
 
-@dataclass(frozen=True, slots=True)
-class EtcdctlConnection:
+class EtcdctlConnection(Struct, frozen=True):
     """All client URLs, and the state directory with the certificates, or None without TLS."""
 
     endpoints: tuple[str, ...]

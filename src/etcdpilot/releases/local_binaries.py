@@ -13,9 +13,10 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import is_trusted, require_trusted
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.processors import CONSENT, consent_for
@@ -39,8 +40,7 @@ PROCESSOR = ARCHITECTURES.get(platform.machine(), platform.machine())
 HERE = PROCESSOR if platform.system() == "Linux" else f"{platform.system().lower()}_{PROCESSOR}"
 
 
-@dataclass(frozen=True, slots=True)
-class LocalBinary:
+class LocalBinary(Struct, frozen=True):
     """`directory` contains etcd, etcdctl and perhaps etcdutl. `source_text` tells the user where
     they come from."""
 

@@ -13,8 +13,9 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -31,8 +32,7 @@ UPSTREAM = re.compile(r"(?:\d+:)?(\d+\.\d+\.\d+)\b")
 ETCD = ("etcd-server", "etcd-client")
 
 
-@dataclass(frozen=True, slots=True)
-class PackageMirror:
+class PackageMirror(Struct, frozen=True):
     """Where the machine's own packages come from, and the keys that sign its lists."""
 
     uri: str

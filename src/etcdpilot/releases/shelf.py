@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import KNOWN_BAD, Line
 from etcdpilot.model.etcd.versions import Version
@@ -15,8 +16,7 @@ from etcdpilot.releases.local_binaries import named
 IN_NAME = re.compile(r"\d+\.\d+\.\d+")
 
 
-@dataclass(frozen=True, slots=True)
-class Shelf:
+class Shelf(Struct, frozen=True):
     """`given`: as they were typed. `releases`: empty if that is the directory of only one release,
     which is checked when it is installed."""
 

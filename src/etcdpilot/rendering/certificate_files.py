@@ -2,7 +2,7 @@
 
 import ipaddress
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.member_refs import plain_name

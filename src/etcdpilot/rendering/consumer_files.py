@@ -6,7 +6,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateSpec, KeyKind
 from etcdpilot.model.spec.client_secrets import CA, CERTIFICATE, KEY, PASSWORD, USERNAME

@@ -6,7 +6,7 @@ continued line, wherever these begin and end.
 
 import re
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 QUOTES = ('"', "'")
 WORD = r"[^\s\"'\\]*"
@@ -18,8 +18,7 @@ LINE_START = r"\ufeff?[ \t]*"
 ASSIGNED = re.compile(rf"(?:{LINE_START}(?:export[ \t]+)?|{LINE_START}Environment=(?:.*\s)?)\w+=")
 
 
-@dataclass(frozen=True, slots=True)
-class Flag:
+class Flag(Struct, frozen=True):
     """An option in a text. `line`: its number. The other places are in that line."""
 
     line: int

@@ -5,7 +5,7 @@ Only endpoints and paths of certificates change. Everything else, and comments, 
 
 import re
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Any
 from urllib.parse import urlsplit
 

@@ -3,9 +3,8 @@
 import json
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -10,8 +10,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 TTL = 300
 
 
-@dataclass(frozen=True, slots=True)
-class Srv:
+class Srv(Struct, frozen=True):
     """`_etcd-server-ssl._tcp.example.com` leads to a target and its port."""
 
     name: str
@@ -19,8 +18,7 @@ class Srv:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
-class HostRecord:
+class HostRecord(Struct, frozen=True):
     """An A or AAAA record, depending on the address."""
 
     name: str

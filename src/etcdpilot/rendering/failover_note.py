@@ -10,8 +10,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codec import decode, encode
+from msgspec import Struct
+
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.spec.files import FileToWrite
@@ -19,14 +20,13 @@ from etcdpilot.model.spec.files import FileToWrite
 ObservedConsumers = Iterable[tuple[str, Known[ConsumerObservation] | Unknown]]
 
 
-@dataclass(frozen=True, slots=True)
-class FailoverNote:
+class FailoverNote(Struct, frozen=True):
     paused: bool
     written: float  # seconds since 1970, by the clock of etcdpilot's machine
 
 
 def note_file(consumer: ConsumerSpec, now: datetime, *, paused: bool) -> FileToWrite:
-    note = encode(FailoverNote(paused, now.timestamp()), tagged=False)
+    note = to_json(FailoverNote(paused, now.timestamp()))
     return FileToWrite(consumer.failover_note, 0o644, "", f"{json.dumps(note)}\n".encode())
 
 
@@ -44,4 +44,4 @@ def notes_on(hosts: Iterable[ConsumerSpec], observed: ObservedConsumers) -> Iter
         found = by_title.get(consumer.title)
         if isinstance(found, Known) and (file := found.value.file(consumer.failover_note)):
             with suppress(ValueError):
-                yield decode(FailoverNote, json.loads(file.text))
+                yield from_json(FailoverNote, json.loads(file.text))

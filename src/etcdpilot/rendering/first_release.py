@@ -6,7 +6,7 @@ Its clusters keep these things, so that an upgrade of etcdpilot restarts no memb
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 

@@ -1,15 +1,15 @@
 """Instructions to start a new member of an external cluster."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.state.installed import InstalledMember
 
 
-@dataclass(frozen=True, slots=True)
-class Newcomer:
+class Newcomer(Struct, frozen=True):
     """A new member. `peers` has the peer URLs of all members by name, including its own.
     `client_url` and `other_peer_url` are those of another member: the new member uses the same
     scheme and ports."""

@@ -15,11 +15,11 @@ part of plans.
 
 import json
 import re
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from etcdpilot.libs.varint import varint
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import plain_name, read_member
 from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
 from etcdpilot.model.state.last_run import LastRun
@@ -59,7 +59,7 @@ def marker_text(marker: Marker) -> str:
     if marker.peer_endpoints:
         fields["peer_endpoints"] = " ".join(marker.peer_endpoints)
     if marker.last_run is not None:
-        fields["last_run"] = encode(marker.last_run, tagged=False)
+        fields["last_run"] = to_json(marker.last_run)
     return json.dumps(fields, indent=2) + "\n"
 
 
@@ -80,7 +80,7 @@ def read_marker(text: str) -> Marker:
             ),
             token_hash=str(fields["token_hash"]),
             last_index=int(fields["last_index"]),
-            last_run=decode(LastRun, fields["last_run"]) if "last_run" in fields else None,
+            last_run=from_json(LastRun, fields["last_run"]) if "last_run" in fields else None,
             peer_endpoints=tuple(fields.get("peer_endpoints", "").split()),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:

@@ -6,7 +6,8 @@ same value.
 
 from typing import Literal
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.spec.cluster import (
     ClusterSpec,
     Discovery,
@@ -37,8 +38,7 @@ BOOTSTRAP_ONLY_PREFIX = "discovery"
 DISCOVERY_TOKEN = ("discovery", "discovery-token")
 
 
-@dataclass(frozen=True, slots=True)
-class InitialCluster:
+class InitialCluster(Struct, frozen=True):
     """Whether a member starts a new cluster or joins an existing one. `peers`: names with peer
     URLs."""
 

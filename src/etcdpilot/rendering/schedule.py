@@ -5,10 +5,10 @@ import re
 import shlex
 import zlib
 from collections.abc import Sequence
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.backups import OnMembers, interval_of
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text

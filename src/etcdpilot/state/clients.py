@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.model.state.recorded_state import IssuedClient

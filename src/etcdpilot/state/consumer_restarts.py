@@ -1,7 +1,7 @@
 """Records what a restore still owes to the consumers. Each record precedes its deed."""
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.state.consumer_restarts import HeldPatroni, LeftConsumer
 from etcdpilot.model.state.patroni import PatroniCluster

@@ -8,11 +8,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.revisions import UNSEEN_BUMP
 from etcdpilot.model.state.operations import (
@@ -47,16 +48,14 @@ from etcdpilot.state.records import (
 from etcdpilot.state.store import RecordStore, store_at
 
 
-@dataclass(frozen=True, slots=True)
-class KeptPair:
+class KeptPair(Struct, frozen=True):
     """A certificate and its key, both PEM."""
 
     certificate: str
     key: str
 
 
-@dataclass(frozen=True, slots=True)
-class AssumedContent:
+class AssumedContent(Struct, frozen=True):
     """What a look has found out. It counts only while the store still has `before`."""
 
     before: bytes | None

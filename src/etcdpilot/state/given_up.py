@@ -1,7 +1,7 @@
 """Records the data that a change replaces: first while it runs, and then for `undo`."""
 
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 from etcdpilot.model.reports.kept_copies import is_kept_name, kept_name

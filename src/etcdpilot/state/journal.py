@@ -4,7 +4,8 @@ import json
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import JOURNAL
 
@@ -12,8 +13,7 @@ UPKEEP = "upkeep"  # in `by`, for changes of the automatic maintenance
 ABOUT_STATE = "state"  # in `run`, for changes of a shared state that are no steps
 
 
-@dataclass(frozen=True, slots=True)
-class JournalEntry:
+class JournalEntry(Struct, frozen=True):
     """`event` is started, done, failed or stale; `run` is one invocation of etcdpilot."""
 
     at: str

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupMark, LastBackup

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import field
+
+from msgspec import Struct, field
 
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeNotFound, KubeUnreachable
 from etcdpilot.kube.interface import KubeKind, KubeObject
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.pods import GROUP
 
@@ -21,8 +21,7 @@ def annotation(name: str) -> str:
     return f"{GROUP}/{name}"
 
 
-@dataclass(frozen=True, slots=True)
-class NamedObject:
+class NamedObject(Struct, frozen=True):
     """`kubectl`: how the user reaches its namespace."""
 
     api: KubeApi

@@ -4,11 +4,12 @@ The note is always in the local directory: only the cluster file leads to a shar
 """
 
 from collections.abc import Callable
-from dataclasses import replace
-from datetime import datetime
+from copy import replace
 from pathlib import Path
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.notices import NotifySpec
 from etcdpilot.state.directory import StateFolder
@@ -16,24 +17,22 @@ from etcdpilot.state.record_types import Note
 from etcdpilot.state.store import RecordDirectory
 
 
-@dataclass(frozen=True, slots=True)
-class SentAlarm:
+class SentAlarm(Struct, frozen=True):
     """A message that the timer itself does not work."""
 
     what: str
     cause: str
-    sent_at: datetime
+    sent_at: AwareTime
 
 
-@dataclass(frozen=True, slots=True)
-class NotifyMemory:
+class NotifyMemory(Struct, frozen=True):
     cluster: str = ""
     file: str = ""
     configured: NotifySpec | None = None  # when the file was last valid
     working: NotifySpec | None = None  # the last that has accepted a message
     tested: str = ""  # a digest of the settings with which `upkeep install` has sent one
     alarm: SentAlarm | None = None
-    lacked_file_at: datetime | None = None  # the timer has started, but found no valid file
+    lacked_file_at: AwareTime | None = None  # the timer has started, but found no valid file
 
 
 NOTIFY_MEMORY = Note("notify.json", NotifyMemory, NotifyMemory(), if_damaged=None)

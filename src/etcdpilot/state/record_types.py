@@ -5,8 +5,8 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple, cast
 
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.state.places import RecordPlaces
 
 # Makes the error for a damaged record, from its name and the cause. None: it counts as missing.
@@ -15,7 +15,7 @@ IfDamaged = Callable[[RecordPlaces, str, str], SpecError] | None
 
 class Stored[Value_co]:
     """`kind`: its type, which is stored as JSON, or `bytes`. `missing`: its value until it is
-    written. `tagged`: its objects name their types, as those of saved plans do."""
+    written."""
 
     def __init__(
         self,
@@ -24,16 +24,15 @@ class Stored[Value_co]:
         missing: Value_co,
         *,
         if_damaged: IfDamaged,
-        tagged: bool = False,
     ) -> None:
         self.name, self.kind, self.missing = name, kind, missing
-        self.if_damaged, self.tagged = if_damaged, tagged
+        self.if_damaged = if_damaged
 
     def value_of(self, content: bytes | None, places: RecordPlaces) -> Value_co:
         if content is None:
             return self.missing
         try:
-            value = content if self.kind is bytes else decode(self.kind, json.loads(content))
+            value = content if self.kind is bytes else from_json(self.kind, json.loads(content))
         except ValueError as error:
             return self.instead(places, f"It is not a valid record: {error}.")
         return cast("Value_co", value)
@@ -50,7 +49,7 @@ class Stored[Value_co]:
             return None
         if isinstance(value, bytes):
             return value
-        return json.dumps(encode(value, tagged=self.tagged), indent=1).encode()
+        return json.dumps(to_json(value), indent=1).encode()
 
 
 class Record[Value](Stored[Value]):

@@ -5,15 +5,18 @@ A `Record` or a `Family` is written with the lock, and exported. A `Note` is nei
 """
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+import msgspec
+from msgspec import Struct
+
 from etcdpilot.libs.identifiers import plain_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
@@ -34,8 +37,7 @@ from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, file_record
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
+class Identity(Struct, frozen=True):
     """The token, and the IDs that etcd computes from it. Recorded before they are used."""
 
     cluster: str
@@ -51,25 +53,22 @@ class Identity:
         return names.get(plain_hex(member), member)
 
 
-@dataclass(frozen=True, slots=True)
-class HighestRevision:
+class HighestRevision(Struct, frozen=True):
     """That the cluster had reached at its last restore, or has begun with."""
 
     highest: int
 
 
-@dataclass(frozen=True, slots=True)
-class KnownLogins:
+class KnownLogins(Struct, frozen=True):
     """By user: the digest of the password that was last set, and the consumers that used it after
     the last complete change. `checks["due"]`: their access was not checked yet with auth."""
 
-    digests: dict[str, str] = field(default_factory=dict)
-    programs: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    checks: dict[str, bool] = field(default_factory=dict)
+    digests: dict[str, str] = msgspec.field(default_factory=dict)
+    programs: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    checks: dict[str, bool] = msgspec.field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class KeptData:
+class KeptData(Struct, frozen=True):
     """Data that `destroy` has renamed. `before` is the data directory, `path` where it is now."""
 
     member: str
@@ -78,8 +77,7 @@ class KeptData:
     path: str
 
 
-@dataclass(frozen=True, slots=True)
-class NotedSchedules:
+class NotedSchedules(Struct, frozen=True):
     """Schedules that cannot be seen on this machine, so their installation is recorded."""
 
     members: bool = False
@@ -87,8 +85,7 @@ class NotedSchedules:
     cron_runs: bool = False  # it has started a run
 
 
-@dataclass(frozen=True, slots=True)
-class TimerRuns:
+class TimerRuns(Struct, frozen=True):
     """Which timer is expected to run, and when it last did."""
 
     only_backups: bool = False  # it runs `backup save`, and not `upkeep run`
@@ -96,18 +93,17 @@ class TimerRuns:
     machine: str = ""
     state: str = ""  # the directory that its units name; it may have been moved since
     release: str = ""  # of etcdpilot
-    installed_at: datetime | None = None
-    last_run: datetime | None = None  # when it ended
+    installed_at: AwareTime | None = None
+    last_run: AwareTime | None = None  # when it ended
     test_failure: str = ""  # why the test message was not sent
     heartbeat_failure: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class SeenCertificate:
+class SeenCertificate(Struct, frozen=True):
     path: str
     purpose: str
-    not_before: datetime
-    not_after: datetime
+    not_before: AwareTime
+    not_after: AwareTime
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +112,7 @@ class SigningKey:
 
     private: str = field(repr=False)
     public: str
-    made_at: datetime
+    made_at: AwareTime
 
 
 def damaged(path: Path | str, why: str) -> SpecError:
@@ -151,9 +147,7 @@ MachineDocuments = tuple[dict[str, Any], ...]  # members of a cluster file
 
 IDENTITY = Record[Identity | None]("identity.json", Identity, None, if_damaged=damaged_record)
 # Its identities before restores, the oldest first.
-FORMER = Record[tuple[Former, ...]](
-    "former.json", tuple[Former, ...], (), if_damaged=None, tagged=True
-)
+FORMER = Record[tuple[Former, ...]]("former.json", tuple[Former, ...], (), if_damaged=None)
 REVISION = Record[HighestRevision | None]("revision.json", HighestRevision, None, if_damaged=None)
 # Which machine manages it. Generation 0 until another one has taken over.
 CONTROLLER = Record("controller.json", Controller, Controller(), if_damaged=None)
@@ -177,7 +171,7 @@ ADDRESSES = Record[Mapping[str, tuple[str, str]]](
     "addresses.json", dict[str, tuple[str, str]], {}, if_damaged=None
 )
 # When `member stop` has stopped them. By ID, so that a replacement or a restore ends that.
-STOPPED = Record[Mapping[str, datetime]]("stopped.json", dict[str, datetime], {}, if_damaged=None)
+STOPPED = Record[Mapping[str, datetime]]("stopped.json", dict[str, AwareTime], {}, if_damaged=None)
 # Of which a person has said that they are gone for good: see `workflows/change/lost_hosts.py`.
 LOST_HOSTS = Record[tuple[LostHost, ...]](
     "lost-hosts.json", tuple[LostHost, ...], (), if_damaged=None
@@ -244,14 +238,12 @@ REHEARSAL = Record[tuple[str, ...]](
 # ---- operations ----
 
 OPERATIONS = Record[tuple[OpenOperation, ...]](
-    "operations.json", tuple[OpenOperation, ...], (), if_damaged=damaged_operation, tagged=True
+    "operations.json", tuple[OpenOperation, ...], (), if_damaged=damaged_operation
 )
 # A rolling change that is unfinished, or has failed.
 ROLLOUT = Record[Rollout | None]("rollout.json", Rollout, None, if_damaged=None)
 # The last ones that were finished. Earlier releases have also kept unfinished ones here.
-RESTORE = Record[Restore | None](
-    "restore.json", Restore, None, if_damaged=damaged_operation, tagged=True
-)
+RESTORE = Record[Restore | None]("restore.json", Restore, None, if_damaged=damaged_operation)
 ROTATION = Record[Rotation | None]("rotation.json", Rotation, None, if_damaged=damaged_operation)
 # The consumers that a restore has stopped, or could not restart.
 CONSUMER_RESTARTS = Record(
@@ -312,7 +304,7 @@ FORMER_MACHINES = Note[MachineDocuments](
     "former-machines.json", MachineDocuments, (), if_damaged=None
 )
 # Until a restore begins to stop members, or its files are removed.
-UNPACKED = Note("unpacked.json", Unpacked, Unpacked(), if_damaged=None, tagged=True)
+UNPACKED = Note("unpacked.json", Unpacked, Unpacked(), if_damaged=None)
 # What a repair has given up, until its summary is printed.
 UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
     "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None

@@ -7,7 +7,7 @@ is marked as started just before its first start. Until the stop, only its files
 import hashlib
 import os
 import shutil
-from dataclasses import replace
+from copy import replace
 from itertools import takewhile
 from pathlib import Path
 

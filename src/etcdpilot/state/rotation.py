@@ -1,6 +1,6 @@
 """The CAs of a cluster during and after a rotation. Its phase decides which of two signs."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 from etcdpilot.model.state.operations import OpenOperation, OperationKind

@@ -14,7 +14,7 @@ import secrets
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
 from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import (
     PlanOutline,
@@ -62,7 +62,7 @@ class RunRecord:
                 self._open()
         stopped = [out_of_service(plan, each) for each in plan.steps]
         leaderless = plan.start.quorum.leaderless
-        self._write("plan", plan=encode(outline(plan)), leaderless=leaderless, stopped=stopped)
+        self._write("plan", plan=to_json(outline(plan)), leaderless=leaderless, stopped=stopped)
 
     def _open(self) -> None:
         folder = self.state.root / FOLDER
@@ -109,7 +109,7 @@ class RunRecord:
         if self._file is None:
             return
         if isinstance(error, EtcdpilotError):
-            self._write("end", error=encode((error.what, error.why, error.advice)))
+            self._write("end", error=to_json((error.what, error.why, error.advice)))
         elif error is None:
             self._write("end")
         # else it was interrupted: without an end, it is shown as such
@@ -181,7 +181,9 @@ def run_of(name: str, lines: list[dict[str, Any]], *, running: bool, stop: bool)
         running=running and not ended,
         plans=tuple(plans_of(lines)),
         ended=datetime.fromisoformat(last["at"]) if ended else None,
-        error=decode(tuple[str, str, Advice], last["error"]) if ended and "error" in last else None,
+        error=from_json(tuple[str, str, Advice], last["error"])
+        if ended and "error" in last
+        else None,
         stop_requested=stop,
     )
 
@@ -195,7 +197,7 @@ def plans_of(lines: list[dict[str, Any]]) -> Iterator[RecordedPlan]:
         if event == "plan":
             if plan is not None:
                 yield RecordedPlan(plan, tuple(progress), stopped)
-            plan, progress = decode(PlanOutline, line["plan"]), []
+            plan, progress = from_json(PlanOutline, line["plan"]), []
             plan = replace(plan, start=replace(plan.start, leaderless=line.get("leaderless", 0)))
             stopped = tuple(map(tuple, line.get("stopped", ())))
         elif event == "waiting":

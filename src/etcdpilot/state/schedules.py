@@ -11,14 +11,15 @@ import shlex
 import zlib
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from enum import Enum
 from itertools import pairwise
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot import __version__
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.reports.backups import MissingSchedule
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -49,8 +50,7 @@ class JobKind(Enum):
         return f"etcdpilot-{self.value}-{cluster}"
 
 
-@dataclass(frozen=True, slots=True)
-class InstalledJob:
+class InstalledJob(Struct, frozen=True):
     """What the units on this machine, or a line for cron, say."""
 
     kind: JobKind

@@ -1,7 +1,7 @@
 """Records serial numbers, and keeps those that another copy of the state does not know."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 from etcdpilot.model.spec.revocations import union

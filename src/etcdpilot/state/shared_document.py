@@ -12,14 +12,16 @@ import base64
 import hashlib
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from itertools import pairwise
+
+from msgspec import Struct
 
 from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, sign
 from etcdpilot.libs.envelope.streams import NotOpened, sealed, unsealed
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.reports.shared_state import StateVersion
 from etcdpilot.state.export import is_exported
 
@@ -37,8 +39,7 @@ class WrongSignature(NotOpened):
     pass
 
 
-@dataclass(frozen=True, slots=True)
-class StateSigner:
+class StateSigner(Struct, frozen=True):
     """`endorsement`: the signature of the key before it."""
 
     public: str
@@ -107,7 +108,9 @@ def digest_of(contents: Mapping[str, bytes]) -> str:
 
 def seal_document(document: SharedDocument) -> bytes:
     records = {name: base64.b64encode(each).decode() for name, each in document.contents.items()}
-    body = {"format": FORMAT, "about": encode(document, tagged=False), "records": records}
+    about = to_json(replace(document, contents={}))
+    del about["contents"]
+    body = {"format": FORMAT, "about": about, "records": records}
     signed = body | {"signature": sign(document.signing_key, PURPOSE, body)}
     return sealed(json.dumps(signed).encode(), document.recipients)
 
@@ -120,7 +123,7 @@ def open_document(content: bytes, identities: Sequence[AgeIdentity]) -> SharedDo
         if body["format"] != FORMAT:
             raise NewerFormat("its format is unknown")
         signature = body.pop("signature")
-        document: SharedDocument = decode(SharedDocument, body["about"])
+        document: SharedDocument = from_json(SharedDocument, body["about"])
         contents = {name: base64.b64decode(text) for name, text in body["records"].items()}
         is_signed = is_signed_by(document.signer, signature, PURPOSE, body) and all(
             is_signed_by(before.public, each.endorsement, ENDORSEMENT, {"key": each.public})

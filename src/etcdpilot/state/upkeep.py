@@ -35,9 +35,9 @@ def damaged_history(places: RecordPlaces, name: str, why: str) -> SpecError:
 
 
 # The results of its tasks, and the open problems. Without them, every task is due.
-TASKS = Note("upkeep.json", UpkeepRecord, UpkeepRecord(), if_damaged=None, tagged=True)
+TASKS = Note("upkeep.json", UpkeepRecord, UpkeepRecord(), if_damaged=None)
 # What people were told. Without it, messages are sent twice, not never.
-NOTICES = Note("notices.json", SentNotices, SentNotices(), if_damaged=None, tagged=True)
+NOTICES = Note("notices.json", SentNotices, SentNotices(), if_damaged=None)
 # Without it, the warnings that people have accepted are shown again.
 ACCEPTED: Note[tuple[AcceptedWarning, ...]] = Note(
     "accepted-warnings.json", tuple[AcceptedWarning, ...], (), if_damaged=None
@@ -48,7 +48,6 @@ HISTORY = Note(
     ChangeHistory,
     ChangeHistory(),
     if_damaged=damaged_history,
-    tagged=True,
 )
 RUN_LOCK = "upkeep.lock"
 PROPOSALS = "proposals"  # a folder of saved plans

@@ -9,9 +9,10 @@ from contextlib import suppress
 from enum import IntEnum
 from functools import cached_property, lru_cache, partial
 
+from msgspec import Struct
+
 from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.shared_state import StateVersion
 from etcdpilot.model.spec.shared_state import SharedStateSpec
@@ -47,8 +48,7 @@ class KeyProtection(IntEnum):
     OUTSIDE = 2  # only a signer has it
 
 
-@dataclass(frozen=True, slots=True)
-class VaultSight:
+class VaultSight(Struct, frozen=True):
     """`file`: what the store has. `stored`: its content, if that is authentic, even if it was
     rolled back. `copy`: the last one on this machine."""
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from etcdpilot.etcd.errors import NotFound
 
@@ -14,8 +15,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client
 
 
-@dataclass(frozen=True, slots=True)
-class Content:
+class Content(Struct, frozen=True):
     keys: Mapping[bytes, tuple[bytes, int]] = field(default_factory=dict)  # value and lease
     leases: frozenset[int] = frozenset()
     users: frozenset[str] = frozenset()

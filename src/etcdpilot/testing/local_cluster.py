@@ -10,9 +10,11 @@ import signal
 import tempfile
 import time
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, fields, is_dataclass, replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
@@ -34,8 +36,7 @@ if TYPE_CHECKING:
 READY_SECONDS = 30.0
 
 
-@dataclass(frozen=True, slots=True)
-class Member:
+class Member(Struct, frozen=True):
     name: str
     client_url: str
     peer_url: str
@@ -337,7 +338,6 @@ def with_advice_as_text(value: Any) -> Any:
         return str(value)
     if type(value) is tuple:
         return tuple(map(with_advice_as_text, value))
-    if not is_dataclass(value) or isinstance(value, type):
-        return value
-    parts = {each.name: with_advice_as_text(getattr(value, each.name)) for each in fields(value)}
-    return replace(value, **parts)
+    fields = getattr(type(value), "__match_args__", ())  # of a Struct or a dataclass
+    parts = {name: with_advice_as_text(getattr(value, name)) for name in fields}
+    return replace(value, **parts) if parts else value

@@ -10,8 +10,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.user_files import digest_of, parse_json, read_text
@@ -125,8 +127,7 @@ def read_plan(path: Path) -> SavedPlan:
         ) from error
 
 
-@dataclass(frozen=True, slots=True)
-class SavedPlan:
+class SavedPlan(Struct, frozen=True):
     """`proposed`: the change, if `upkeep run` has saved it. `files`: digests by title."""
 
     plan: Plan

@@ -8,7 +8,7 @@ import os
 import shutil
 import stat
 import subprocess
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -7,7 +7,7 @@ import errno
 import json
 import os
 import subprocess
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 

@@ -3,7 +3,8 @@
 import re
 import shlex
 import shutil
-from dataclasses import astuple, replace
+from copy import replace
+from dataclasses import astuple
 from datetime import UTC, datetime
 
 import pytest

@@ -6,7 +6,7 @@ import grp
 import os
 import shlex
 import subprocess
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 

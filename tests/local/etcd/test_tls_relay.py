@@ -4,7 +4,7 @@ import asyncio
 import os
 import threading
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import grpc

@@ -5,7 +5,7 @@ import random
 import runpy
 import sys
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 
 import pytest

@@ -8,7 +8,7 @@ import os
 import shutil
 import stat
 import struct
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,7 @@
 """A certificate with the subject of its CA is told from one of another CA."""
 
 import ssl
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trustme

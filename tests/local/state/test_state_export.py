@@ -3,7 +3,7 @@ overwrite."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections.abc import AsyncIterator, Iterator
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
 

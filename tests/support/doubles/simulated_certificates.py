@@ -4,7 +4,7 @@ Nothing is signed."""
 from __future__ import annotations
 
 import hashlib
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from typing import assert_never
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.errors import ClusterFailed, HostFailed

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 from etcdpilot.drivers.host_facts import marker
 from etcdpilot.libs.identifiers import as_hex

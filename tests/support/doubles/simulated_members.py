@@ -7,7 +7,8 @@ data, and a release reads only some data of others.
 from __future__ import annotations
 
 from collections import defaultdict
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.etcd.answers import Alarm, Header, MemberEntry, MemberStatus

@@ -7,7 +7,8 @@ raises `Harmed`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from datetime import timedelta
 
 from etcdpilot.model.etcd.answers import MemberEntry

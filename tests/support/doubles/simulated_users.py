@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.steps.user_steps import (

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace

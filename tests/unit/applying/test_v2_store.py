@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, MagicMock
 
 import pytest

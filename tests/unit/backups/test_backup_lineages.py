@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import hashlib
 import random
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 

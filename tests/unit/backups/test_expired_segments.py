@@ -1,6 +1,6 @@
 """Which files of a recording are deleted, and when the deletion stops."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

@@ -1,6 +1,6 @@
 """`backup sign` vouches only for what the old key has signed for this cluster."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.backups.catalogue import list_backups, manifest_bytes

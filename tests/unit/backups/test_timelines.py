@@ -1,7 +1,7 @@
 """The order of a store and its forks follow from its manifests, whatever their dates are."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
 from types import SimpleNamespace

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import subprocess
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -18,8 +18,8 @@ from etcdpilot.clusterfile import cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.schema import ClusterFile
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.json_values import to_json
 from lab.support.extent import examples, some
 
 Path = tuple[str | int, ...]
@@ -461,7 +461,7 @@ def texts(value: Any) -> Iterator[str]:
 
 
 def assert_harmless(loaded: Loaded) -> None:
-    for text in texts(encode(loaded.spec, tagged=False)):
+    for text in texts(to_json(loaded.spec)):
         assert not set(text) & FORBIDDEN, text
         assert ".." not in text.split("/"), text
         assert "%" not in text or text.rstrip("%").isdigit(), text

@@ -16,11 +16,11 @@ from etcdpilot import EtcdError
 from etcdpilot.cli.main import main, run_command
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.advice import Advice, Command, Remedy, rendered
 from etcdpilot.model.advice_json import remedy_fields
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.selection import Selection
@@ -83,7 +83,7 @@ def test_a_value_reaches_the_program_as_one_argument(value):
 @pytest.mark.parametrize("key", [b"-x", b"--all", b"/a\xff7", b"-\n'\\!\t", "/ü\u202e".encode()])
 def test_any_key_reaches_the_command_with_its_options(key):
     command = Command("kv undo {} --only-missing", key).option("--revision", 7)
-    assert decode(Command, encode(command)) == command
+    assert from_json(Advice, to_json(Remedy(command))).commands == (command,)
     line = command.line(Selection("a.yaml"))
     script = f'etcdpilot() {{ printf "%s\\0" "$@"; }}; {line}'
     printed = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout
@@ -123,9 +123,9 @@ def test_a_terminal_never_breaks_a_line_within_a_command(monkeypatch):
 
 def test_stored_advice_keeps_its_commands_and_stored_text_still_opens():
     trouble = Trouble("key", "What.", "", Remedy("Do:", REPLACE, Command.shell("ls > x")))
-    assert decode(Trouble, json.loads(json.dumps(encode(trouble)))) == trouble
+    assert from_json(Trouble, json.loads(json.dumps(to_json(trouble)))) == trouble
     released = {"is": "Trouble", "key": "k", "what": "w", "why": "", "remedy": "etcdpilot doctor"}
-    assert decode(Trouble, released).remedy == "etcdpilot doctor"
+    assert from_json(Trouble, released).remedy == "etcdpilot doctor"
 
 
 def test_the_remedy_of_an_error_is_a_string_for_programs():

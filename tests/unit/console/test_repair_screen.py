@@ -2,7 +2,7 @@
 
 import io
 import sys
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from unittest.mock import Mock
 

@@ -1,7 +1,7 @@
 """Makes one probe after the other fail in given evidence, and lists the causes that this adds."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.knowledge import Known, Unknown

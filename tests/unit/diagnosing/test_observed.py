@@ -1,7 +1,7 @@
 """A finding says no more than was observed."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 from itertools import permutations
 

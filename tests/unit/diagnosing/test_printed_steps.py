@@ -1,8 +1,7 @@
 """Steps by hand pass the checks of plans, and state the same costs."""
 
 import subprocess
-from copy import deepcopy
-from dataclasses import replace
+from copy import deepcopy, replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """A cluster whose members answer is not healthy for that alone."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """The rule table has the last word on which command a finding advises."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.facts import BLOCKED, DOWN, FULL, LOST_QUORUM, OBSTRUCTED, Fix

@@ -6,7 +6,7 @@ import math
 import os
 import re
 import shlex
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any

@@ -2,7 +2,7 @@
 
 import gzip
 import subprocess
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 import gzip
 import io
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -7,8 +7,8 @@ import pytest
 from etcdpilot.clusterfile.edit import with_edit
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, cleaned
 from etcdpilot.model.advice_json import remedy_fields
-from etcdpilot.model.codec import encode
 from etcdpilot.model.edits import AccessEdit, EditTarget, FileEdit, SpecEdit, shown_line
+from etcdpilot.model.json_values import to_json
 
 TARGET = EditTarget("etcd1", "h1", "etcd.service")
 RENAME = FileEdit(TARGET, "/etc/etcd", "TOKEN=hush\nETCD_NAME=a\n", "TOKEN=hush\nETCD_NAME=b\n")
@@ -35,7 +35,7 @@ def test_an_edit_of_a_file_shows_its_host_and_its_lines():
 def test_neither_other_lines_nor_passwords_are_shown_or_stored():
     line = "ExecStart=etcd --discovery-password 'a hush' --name "
     remedy = Remedy(RENAME, FileEdit(TARGET, "/u", line + "a", line + "b"), Command("doctor"))
-    everything = [remedy_fields(remedy, UNSELECTED), encode(remedy), repr(remedy.edits)]
+    everything = [remedy_fields(remedy, UNSELECTED), to_json(remedy), repr(remedy.edits)]
     assert "--name b" in str(remedy)
     assert "hush" not in json.dumps(everything)
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import copy
 import json
 
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.member_refs import MemberRef, MemberRole, earlier, plain_name, retired, role_of
+from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.plans.saved_plans import plan_from_document, plan_to_document
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.observing.recorded_state import remember_identity
@@ -26,7 +28,8 @@ def test_a_reference_is_printed_and_stored_as_text():
 
 def test_a_saved_step_keeps_the_role_of_its_member():
     step = RemoveMember(retired("b"), "1f", "it is replaced")
-    saved = decode(RemoveMember, json.loads(json.dumps(encode(step))))
+    plan = Plan("prod", Membership(), (PlannedStep(step, Membership(), Membership()),))
+    saved = plan_from_document(plan_to_document(plan)).steps[0].step
     assert saved == step and saved.title == "remove the old b (1f)"
 
 

@@ -1,6 +1,6 @@
 """The state of a member follows from what was seen of it, and the quorum from the states."""
 
-from dataclasses import replace
+from copy import replace
 from itertools import combinations_with_replacement
 
 import pytest

@@ -1,6 +1,6 @@
 """Which copy a cluster is rebuilt from, and what that loses."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.wal.summary import EntryMark

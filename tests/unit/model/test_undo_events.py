@@ -1,6 +1,6 @@
 """Which events the kept copies show, and to which copy `undo` goes back."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -4,7 +4,7 @@ hosts that contradict each other."""
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """What the answer of an engine says about the members in its containers."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,7 @@
 """A member that gives no sign of life works only if a leader hears it, whatever the gauges say."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from itertools import count
 from unittest.mock import AsyncMock, Mock
 

@@ -5,7 +5,7 @@ import fcntl
 import os
 import subprocess
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from copy import replace
 from unittest.mock import Mock
 
 import pytest

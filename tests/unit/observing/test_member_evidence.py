@@ -2,7 +2,7 @@
 
 import json
 import time
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 from unittest.mock import AsyncMock, Mock
 

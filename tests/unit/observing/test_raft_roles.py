@@ -1,6 +1,6 @@
 """Which listed voters are taken for learners, and for which clusters that is asked at all."""
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -1,6 +1,6 @@
 """Which run of a member explains why it does not answer."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

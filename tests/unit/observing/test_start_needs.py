@@ -1,6 +1,6 @@
 """What a start needs of its host is checked while the member still runs."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 import pytest

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 import subprocess
 import sys
+from copy import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -67,7 +67,7 @@ def test_no_certificate_has_the_same_subject_as_its_ca():
         != facts(authority.certificate).subject
     )
     with pytest.raises(ValueError, match="dnQualifier"):
-        dataclasses.replace(leaf, organisation=(("dnQualifier", "00"),))
+        replace(leaf, organisation=(("dnQualifier", "00"),))
 
 
 def test_two_cas_with_the_same_name_have_different_subjects():
@@ -108,7 +108,7 @@ def test_a_server_certificate_also_covers_the_loopback_names():
     "kind", [KeyKind.ECDSA_P256, KeyKind.ECDSA_P384, KeyKind.ECDSA_P521, KeyKind.RSA_2048]
 )
 def test_every_kind_of_key_is_created_and_recognised(authority: Authority, kind: KeyKind):
-    made = issue(authority, dataclasses.replace(SERVER, key=kind, usages=()), NOW)
+    made = issue(authority, replace(SERVER, key=kind, usages=()), NOW)
     read = read_certificate(made.certificate_pem)
     assert (read.key_algorithm, read.key_size) == (kind.algorithm, kind.size)
     assert (KeyUsage.KEY_ENCIPHERMENT in read.usages) == (kind is KeyKind.RSA_2048)
@@ -116,7 +116,7 @@ def test_every_kind_of_key_is_created_and_recognised(authority: Authority, kind:
 
 
 def test_a_certificate_never_outlives_its_ca(authority: Authority):
-    made = issue(authority, dataclasses.replace(SERVER, lifetime=timedelta(days=20 * 365)), NOW)
+    made = issue(authority, replace(SERVER, lifetime=timedelta(days=20 * 365)), NOW)
     assert made.not_after == authority.not_after
 
 
@@ -234,7 +234,7 @@ def _signed_as_intermediate(root: Authority, middle: Authority) -> bytes:
 )
 def test_an_invalid_certificate_specification_is_refused(change: dict[str, object], words: str):
     with pytest.raises(ValueError, match=words):
-        dataclasses.replace(SERVER, **change)  # type: ignore[arg-type]
+        replace(SERVER, **change)  # type: ignore[arg-type]
 
 
 def test_only_the_pki_package_imports_cryptography():

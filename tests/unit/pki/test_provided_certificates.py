@@ -3,7 +3,7 @@ what a plan checks on the hosts."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -159,7 +159,7 @@ def test_tls_settings_that_conflict_are_reported_with_their_line(text: str, word
 
 
 def of_others(**changes: str) -> ClusterSpec:
-    paths = {role: f"/srv/{{name}}/{role}" for role in GivenFiles.__dataclass_fields__}
+    paths = {role: f"/srv/{{name}}/{role}" for role in GivenFiles.__struct_fields__}
     paths |= {
         role: f"/srv/{role}" for role in ("client_ca", "peer_ca", "operator_cert", "operator_key")
     }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.clusterfile.chart_migration import moving_in_file
 from etcdpilot.model.etcd.answers import MemberEntry

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan

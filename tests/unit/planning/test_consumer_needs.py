@@ -3,7 +3,7 @@ for their prefix."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 import pytest

@@ -3,7 +3,7 @@ rotation."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile.load import load

@@ -1,6 +1,6 @@
 """Which copies of the data a plan may start, fill or give up."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

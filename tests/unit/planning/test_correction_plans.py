@@ -1,6 +1,6 @@
 """The order in which members that somebody else runs are corrected, and when none is."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

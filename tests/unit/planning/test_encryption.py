@@ -3,7 +3,7 @@ without certificates."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Any

@@ -3,7 +3,7 @@ the same option."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.spec.cluster import ServiceStyle

@@ -11,7 +11,7 @@ import hashlib
 import json
 import os
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from typing import Any
 

@@ -3,7 +3,7 @@
 A history is a word, with one letter for each write. It contains those that are its prefixes.
 """
 
-from dataclasses import replace
+from copy import replace
 
 from hypothesis import example, given
 from hypothesis import strategies as st

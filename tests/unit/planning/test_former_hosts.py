@@ -4,7 +4,7 @@ uses it now."""
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

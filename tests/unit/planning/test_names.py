@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from dataclasses import replace
+from copy import replace
 from typing import cast
 
 import pytest

@@ -1,6 +1,6 @@
 """Which Patroni stops before a restore, and which starts first afterwards."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

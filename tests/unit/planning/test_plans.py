@@ -4,7 +4,7 @@ remaining steps, and no step does harm."""
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from hypothesis import given, settings

@@ -1,6 +1,6 @@
 """The one order of a rejoin, and members that have the data of another."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """The rule table of `repair` keeps its promises in every state, and needs each of its rules."""
 
 import inspect
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

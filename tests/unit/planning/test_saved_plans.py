@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, get_args
@@ -13,8 +13,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.plans.saved_plans import (
     first_difference,
@@ -108,7 +108,7 @@ def test_every_kind_of_step_can_be_saved_and_read(kind: type) -> None:
     @settings(max_examples=examples(20))
     @given(values(kind))
     def comes_back(step: object) -> None:
-        assert decode(Step, json.loads(json.dumps(encode(step)))) == step
+        assert from_json(Step, json.loads(json.dumps(to_json(step))), has_durations=True) == step
 
     comes_back()
 
@@ -201,13 +201,15 @@ def test_the_reason_for_a_new_file_may_differ_but_not_what_happens_to_it(then, n
 
 def test_bytes_cannot_be_saved_in_a_plan() -> None:
     with pytest.raises(TypeError):
-        encode((b"secret",))
+        to_json((b"secret",))
 
 
 def test_times_and_durations_are_read_back_unchanged() -> None:
     now = datetime.now(UTC)
-    assert decode(datetime, encode(now)) == now
-    assert decode(timedelta, encode(timedelta(days=3.5))) == timedelta(days=3.5)
+    assert from_json(datetime, to_json(now)) == now
+    assert from_json(timedelta, to_json(timedelta(days=3.5)), has_durations=True) == timedelta(
+        days=3.5
+    )
 
 
 def test_a_saved_plan_is_outdated_once_a_file_it_uses_has_changed(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """The one decision of all recoveries and rebuilds: which data, and which consent that needs."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
 from etcdpilot.model.lost_writes import Loss, LossKind

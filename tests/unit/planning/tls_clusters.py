@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import copy
 import functools
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed

@@ -7,7 +7,7 @@ import functools
 import gc
 import shlex
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import click

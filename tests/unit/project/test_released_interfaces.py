@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.clusterfile import cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codec import decode
+from etcdpilot.model.json_values import from_json
 from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafCertificate, Text
 from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.platforms.systemd import needs_restart
@@ -127,12 +127,12 @@ def test_a_resource_of_a_release_gives_the_same_objects(release):
 
 def recorded_files(release: str, example: str) -> tuple[FileSpec, ...]:
     found = json.loads((HERE / release / "examples" / "members.json").read_text())
-    return decode(tuple[FileSpec, ...], found[example])
+    return from_json(tuple[FileSpec, ...], found[example], has_durations=True)
 
 
 def files_today(release: str, example: str, **more) -> tuple[FileSpec, ...]:
     found = inspection.first_member(HERE / release / "examples" / example, **more)
-    return decode(tuple[FileSpec, ...], found)
+    return from_json(tuple[FileSpec, ...], found, has_durations=True)
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """What the timer concludes from a new backup and the others in its store."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,6 +1,6 @@
 """`repair --pods` ends neither too early nor too late, and stops no pod whose claim is deleted."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

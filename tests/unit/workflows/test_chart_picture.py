@@ -1,7 +1,7 @@
 """What the volume of a crashing pod shows decides the next step of `repair --pods`."""
 
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 

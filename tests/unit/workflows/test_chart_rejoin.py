@@ -6,7 +6,7 @@ import asyncio
 import shutil
 import subprocess
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from itertools import count
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

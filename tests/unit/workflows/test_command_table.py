@@ -7,11 +7,14 @@ import dataclasses
 import inspect
 import subprocess
 import sys
+from copy import replace
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
+from msgspec import Struct
+from msgspec.structs import asdict
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.edit import set_option, set_version
@@ -106,6 +109,8 @@ def contents(value):
         return value.__name__, contents(value.__self__)
     if inspect.isfunction(value):
         return value.__code__, contents(inspect.getclosurevars(value).nonlocals)
+    if isinstance(value, Struct):
+        return contents(asdict(value))
     if dataclasses.is_dataclass(value):
         return contents(
             {each.name: getattr(value, each.name) for each in dataclasses.fields(value)}
@@ -204,7 +209,7 @@ def test_the_dashboard_makes_the_change_of_the_command_that_it_shows(do, cluster
 
 
 def test_the_dashboard_leaves_the_removal_of_a_kubeadm_node_to_the_command_line(cluster):
-    nodes = dataclasses.replace(cluster, wanted=load(kubeadm_inputs.FILE).spec)
+    nodes = replace(cluster, wanted=load(kubeadm_inputs.FILE).spec)
     with pytest.raises(Refused) as caught:
         from_dashboard(DashboardAction("remove", "n2"), nodes)
     assert caught.value.advice.commands == (Command("member remove n2"),)

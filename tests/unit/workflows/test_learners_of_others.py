@@ -1,6 +1,6 @@
 """`repair --yes` removes a working learner only if etcdpilot has added it."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import Mock
 
 import pytest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,8 +17,8 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files import growing_logs
 from etcdpilot.model.advice import UNSELECTED, rendered
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.health import Proof, ProofOf
@@ -128,7 +128,7 @@ def test_a_failure_keeps_the_time_of_the_last_success() -> None:
     record = record.with_result(result, MIDNIGHT + DAY)
     assert record.completed(Task.BACKUP) == MIDNIGHT
     assert record.troubles == (trouble,)
-    assert decode(UpkeepRecord, encode(record)) == record
+    assert from_json(UpkeepRecord, to_json(record)) == record
 
 
 def test_a_damaged_record_makes_every_task_due(tmp_path: Path) -> None:

@@ -1,11 +1,11 @@
 """What opens and ends a problem, and which messages follow."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.reports.maintenance import (
     NOTHING_CHECKED,
     Outcome,
@@ -42,11 +42,11 @@ class Runs:
     def __call__(self, *troubles, hours=1, task=Task.DOCTOR, outcome=Outcome.DONE, unchecked=()):
         self.now += timedelta(hours=hours)
         result = TaskResult(task, outcome, "", troubles, unchecked)
-        self.record = decode(UpkeepRecord, encode(self.record.with_result(result, self.now)))
+        self.record = from_json(UpkeepRecord, to_json(self.record.with_result(result, self.now)))
         self.sent = still_known(self.sent, self.problems, self.now)
         notices = list(new_notices(self.problems, self.proposals, self.sent, self.now))
         for each in notices:
-            self.sent = decode(SentNotices, encode(self.sent.after(each)))
+            self.sent = from_json(SentNotices, to_json(self.sent.after(each)))
         return [each.event.value for each in notices]
 
 
@@ -141,8 +141,8 @@ def test_what_an_earlier_release_has_sent_stays_open_and_is_not_sent_again():
     troubles = [{"key": x.key, "what": x.what, "why": x.why} for x in (FULL, EXPIRY)]
     result = {"task": "doctor", "outcome": "failed", "text": "", "troubles": troubles}
     task = {"result": result, "ended": time, "completed": None}
-    run.record = decode(UpkeepRecord, {"tasks": [task]})
-    run.sent = decode(SentNotices, {"notices": [x | {"event": "problem"} for x in troubles]})
+    run.record = from_json(UpkeepRecord, {"tasks": [task]})
+    run.sent = from_json(SentNotices, {"notices": [x | {"event": "problem"} for x in troubles]})
     assert len(run.problems.errors) == 2
     assert run(FULL, replace(EXPIRY, severity=Severity.CRITICAL)) == []
     assert run() == ["recovery", "recovery"]

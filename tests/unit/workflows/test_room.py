@@ -1,6 +1,6 @@
 """How much room new data needs, and which kept copy may be the last data."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock
 
 import pytest

@@ -3,7 +3,7 @@ It answers at once, and must not be taken for the whole cluster."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 

@@ -1,6 +1,6 @@
 """An address that is meant for a host never leads to an etcd on this machine, or on a third one."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from unittest.mock import AsyncMock, Mock
 

@@ -1,7 +1,7 @@
 """A rebuild asks which history to keep only if more than one has a write."""
 
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -8,7 +8,7 @@ import socket
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from dataclasses import replace
+from copy import replace
 
 from lab.generators.broken import stage
 from lab.generators.broken.client import KEYS_MISSING, Client, Health

@@ -4,7 +4,8 @@ import math
 import random
 import traceback
 from contextlib import nullcontext
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import partial
 
 import yaml

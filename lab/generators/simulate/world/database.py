@@ -5,7 +5,7 @@ import json
 import os
 import struct
 import tempfile
-from dataclasses import replace
+from copy import replace
 from functools import lru_cache
 
 from etcdpilot.libs.messages import MESSAGES

@@ -2,7 +2,7 @@
 
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import replace
+from copy import replace
 from weakref import WeakValueDictionary
 
 from etcdpilot.hosts.data_directory.data_files import LIST

@@ -1,7 +1,8 @@
 """What etcd replicates. A store never changes: a write makes a new one, so that members and
 snapshots can share it."""
 
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from etcdpilot.etcd import etcd_pb2 as pb

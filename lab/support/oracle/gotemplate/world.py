@@ -19,10 +19,10 @@ from etcdpilot.libs.gotemplate.fmt import sprint
 from etcdpilot.libs.gotemplate.functions import parse_type
 from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, struct_type
 from etcdpilot.libs.gotemplate.values import (
+    GoStruct,
     Mapped,
     Pointer,
     Sequenced,
-    Struct,
     Typed,
     Value,
     from_bytes,
@@ -45,7 +45,7 @@ def _broken(_: Value) -> str:
     raise FunctionError("broken host")
 
 
-def _greet(host: Struct, word: str, times: int) -> str:
+def _greet(host: GoStruct, word: str, times: int) -> str:
     return word * (times if 0 <= times <= 5 else 1) + host.values[0]
 
 
@@ -139,7 +139,7 @@ def _built(of: GoType | None, value: Any) -> Value:
         case Kind.POINTER:
             return Pointer(of, _built(of.elem, value))
         case Kind.STRUCT:
-            return Struct(
+            return GoStruct(
                 of,
                 tuple(
                     _built(part, value[name]) if name in value else zero(part)
@@ -208,7 +208,7 @@ FUNCTIONS: dict[str, Func] = {
     "same": function("any", lambda value: value),
     "nothing": function("", lambda: None),
     "flip": function("bool", lambda flag: not flag),
-    "pair": function("string, string", lambda key, value: Struct(KVPAIR, (key, value))),
+    "pair": function("string, string", lambda key, value: GoStruct(KVPAIR, (key, value))),
     "level": function("int", lambda number: Typed(LEVEL, number)),
     "count": function(
         "int", lambda number: Sequenced(parse_type("[]int"), list(range(min(number, 9))))

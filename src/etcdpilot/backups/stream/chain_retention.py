@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.interface import FileLocked, InUse, NotThere
@@ -20,8 +21,7 @@ from etcdpilot.model.spec.backups import CLOCK_JUMP
 AT_ONCE = 16
 
 
-@dataclass(frozen=True, slots=True)
-class ChainPruning:
+class ChainPruning(Struct, frozen=True):
     """`bases`: the names of the snapshots that the remaining segments need. `unclear`: cluster IDs
     with segments that cannot be read, and may need any of their snapshots."""
 

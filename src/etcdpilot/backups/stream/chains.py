@@ -11,9 +11,12 @@ import math
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Collection
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import islice
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP, StoredBackups, backups
 from etcdpilot.backups.interface import (
@@ -65,8 +68,7 @@ class BrokenChain(NamedRefusal):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class Stretch:
+class Stretch(Struct, frozen=True):
     """`first` and `last`: the heads at its ends. `usable`: the last one before any damage; None
     if nothing can be restored."""
 
@@ -84,8 +86,7 @@ class Stretch:
         return self.first.marks[0].answered
 
 
-@dataclass(frozen=True, slots=True)
-class Chain:
+class Chain(Struct, frozen=True):
     """`stretches` are in their order. `lost_end`: why its newest segments cannot be read.
     `length`: its highest number. `cut_beginning`: the ends of partly deleted stretches."""
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.backups.stream.chains import Chain, Chains
 from etcdpilot.backups.stream.moments import Located
@@ -16,8 +18,7 @@ from etcdpilot.libs.varint import signed
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedHistory:
+class RecordedHistory(Struct, frozen=True):
     """`covered`: the first and last revision of each period that was searched.
     `has_unsigned`: some were not, because they are not signed."""
 

@@ -1,8 +1,10 @@
 """Finds the revision and the base for a moment."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime, timedelta
+
+from msgspec import Struct
 
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
 from etcdpilot.backups.stream.newest import NewestData
@@ -29,8 +31,7 @@ class NothingRecorded(NotRecorded):
     """The store has no chain."""
 
 
-@dataclass(frozen=True, slots=True)
-class Located:
+class Located(Struct, frozen=True):
     """`users`: their digest at that time, if it is known. `notes`: how exact it is."""
 
     stretch: Stretch

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.stream.chains import Chain
@@ -15,8 +16,7 @@ Position = tuple[int, int]  # the number of restores before it, and the revision
 NOTHING: Position = (-1, 0)
 
 
-@dataclass(frozen=True, slots=True)
-class NewestData:
+class NewestData(Struct, frozen=True):
     """Holds the newest of each kind that is not known to be damaged. `is_at_end`: no damaged
     segment follows `recorded`, so `--at latest` gives it."""
 

@@ -1,16 +1,17 @@
 """The periods that can be restored, and the gaps between them."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime, timedelta
+
+from msgspec import Struct
 
 from etcdpilot.backups.stream.chains import Chain, begins_anew
 from etcdpilot.backups.stream.segments import SegmentHead
 from etcdpilot.model.reports.stream import StreamGap
 
 
-@dataclass(frozen=True, slots=True)
-class Period:
+class Period(Struct, frozen=True):
     """Every revision from `first` to `last` can be restored. `gap`: the one before it."""
 
     cluster_id: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from compression import zstd
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING

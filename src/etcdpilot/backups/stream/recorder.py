@@ -7,11 +7,13 @@ says why. A segment is written only where none is, so of two recorders only one 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from itertools import product
 from time import monotonic
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.lineage import Lineage
@@ -49,8 +51,7 @@ from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 TTL_PATIENCE = 0.5
 
 
-@dataclass(frozen=True, slots=True)
-class Pace:
+class Pace(Struct, frozen=True):
     """In seconds, except for `base_bytes`: the changes that a base gets at least, if the quota has
     room for them."""
 

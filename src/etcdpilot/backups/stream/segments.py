@@ -13,13 +13,14 @@ import json
 import re
 import struct
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
+
+from msgspec import Struct
 
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.json_values import AwareTime, from_json, to_json
 
 SEGMENT_FORMAT = 1
 NAME = re.compile(r"[^/]+\.stream/([0-9a-f]{1,16}(?:-[0-9a-f]{8})?)/([0-9]{12})\.seg")
@@ -32,18 +33,16 @@ class BadSegment(ValueError):
     """Its text completes the sentence "The segment …"."""
 
 
-@dataclass(frozen=True, slots=True)
-class TimeMark:
+class TimeMark(Struct, frozen=True):
     """A linearizable read: at some time between these two, the cluster was at this revision.
     Events have no time, and arrive late while a watch catches up."""
 
-    asked: datetime
-    answered: datetime
+    asked: AwareTime
+    answered: AwareTime
     revision: int
 
 
-@dataclass(frozen=True, slots=True)
-class ChainBase:
+class ChainBase(Struct, frozen=True):
     """The snapshot that a segment continues."""
 
     name: str
@@ -58,8 +57,7 @@ class ChainBase:
     after_gap: str = ""  # why the revisions before it are not complete
 
 
-@dataclass(frozen=True, slots=True)
-class SegmentHead:
+class SegmentHead(Struct, frozen=True):
     """It has the revisions above `after`, up to `last`. There may be none."""
 
     cluster: str
@@ -87,8 +85,7 @@ class SegmentHead:
         return self.marks[-1].answered
 
 
-@dataclass(frozen=True, slots=True)
-class Segment:
+class Segment(Struct, frozen=True):
     head: SegmentHead
     digest: str
     body: bytes  # as it is stored
@@ -133,7 +130,7 @@ def packed(head: SegmentHead, body: bytes, keys: SegmentKeys) -> tuple[bytes, st
     """The content of the file, and its digest."""
     sealed = keys.seal(body)
     head = replace(head, body_sha256=hashlib.sha256(sealed).hexdigest())
-    line = json.dumps(encode(head, tagged=False), separators=(",", ":")).encode()
+    line = json.dumps(to_json(head), separators=(",", ":")).encode()
     digest = hashlib.sha256(line).hexdigest()
     return b"\n".join((line, f"{digest} {keys.sign(digest)}".encode(), sealed)), digest
 
@@ -166,7 +163,7 @@ def head_of(line: bytes) -> SegmentHead:
         document = json.loads(line)
         written_as = document["format"]
         head: SegmentHead | None = (
-            decode(SegmentHead, document) if written_as == SEGMENT_FORMAT else None
+            from_json(SegmentHead, document) if written_as == SEGMENT_FORMAT else None
         )
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise BadSegment(f"has a head that cannot be read: {error}") from None

@@ -1,7 +1,7 @@
 """`backup show`: shows the contents of a snapshot."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 import click

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from dataclasses import asdict, replace
+from copy import replace
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import asdict
 
 from etcdpilot.console.selecting.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark, more_about

@@ -1,7 +1,7 @@
 """`recover password`: sets a new password for etcd's user root."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 
 import click
 

@@ -4,7 +4,7 @@ cron. With a store and a recovery key, it first sets up encrypted backups."""
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 

@@ -5,7 +5,7 @@ import re
 import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import NoReturn
 
 import click

@@ -1,6 +1,5 @@
 """Turns a diagnosis into the JSON of `doctor` and of the dashboard."""
 
-from dataclasses import asdict
 from typing import Any
 
 from etcdpilot.console.advice import selection
@@ -14,6 +13,7 @@ from etcdpilot.console.findings.diagnosis import answers_of
 from etcdpilot.diagnosing.summary.effects import is_cause_unknown
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks
 from etcdpilot.model.advice import rendered
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -41,7 +41,7 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
 
 def blocks_document(evidence: ClusterEvidence) -> list[dict[str, Any]]:
     """Return the JSON of the blocks of evidence, in which nothing is shortened."""
-    return [asdict(block) for block in member_blocks(evidence)]
+    return [to_json(block, selection()) for block in member_blocks(evidence)]
 
 
 def answers_document(health: HealthAnswers) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """Shows the blocks of evidence on a terminal."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 import click

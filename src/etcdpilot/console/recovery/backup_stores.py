@@ -12,19 +12,19 @@ from contextlib import (
     suppress,
 )
 from contextvars import ContextVar
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import Struct
 
 from etcdpilot.console.groups import OPENED_COPY
 from etcdpilot.console.selecting.cluster_selection import Callback, NoClusterFile, select_cluster
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
@@ -107,8 +107,7 @@ def with_keys(command: Callback) -> Callback:
     return decrypt_with(without_signature(with_lineage(with_cluster(command))))
 
 
-@dataclass(frozen=True, slots=True)
-class BackupLocation:
+class BackupLocation(Struct, frozen=True):
     """A backup store, and the cluster's name in it."""
 
     store: SnapshotStore
@@ -222,8 +221,7 @@ def opened_by_undo(name: str) -> BackupInput | None:
     return opened if opened is not None and opened.name == name else None
 
 
-@dataclass(frozen=True, slots=True)
-class Finder:
+class Finder(Struct, frozen=True):
     """Finds a snapshot by its path, its name or `latest`. Reads the cluster file only if it needs
     the store."""
 

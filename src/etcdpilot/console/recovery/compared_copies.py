@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, reading

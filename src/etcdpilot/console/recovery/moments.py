@@ -12,8 +12,8 @@ import click
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import Callback
 from etcdpilot.console.text import clean, columns, mark
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.moments import PastMoment, moment_of
 from etcdpilot.model.units import time_text
 
@@ -126,6 +126,6 @@ def periods_document(chains: Sequence[Chain]) -> dict[str, Any]:
     from etcdpilot.backups.stream.periods import periods_of
 
     return {
-        "periods": encode(periods_of(chains), tagged=False),
+        "periods": to_json(periods_of(chains)),
         "stream_problems": [each for chain in chains for each in chain.problems],
     }

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import asdict
 
 from etcdpilot.console.text import clean, marked, printable, wrapped
 from etcdpilot.libs.salvage.results import DamageKind, LostRevisions, Salvage

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import re
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.console.advice import repeat_only_options

@@ -1,7 +1,7 @@
 """Asks a question of `repair` on the terminal, or names the options that answer it."""
 
 from collections.abc import Collection
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 import click

@@ -1,9 +1,11 @@
 """Shows what a repair has found and changed."""
 
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from enum import Enum
 from typing import Any
+
+from msgspec.structs import asdict
 
 from etcdpilot.console import errors
 from etcdpilot.console.advice import selection

@@ -5,9 +5,11 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
 
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.console.advice import shown
@@ -19,7 +21,6 @@ from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_count, live_keys, read
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size, time_text
@@ -266,8 +267,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
     }
 
 
-@dataclass(frozen=True, slots=True)
-class Wanted:
+class Wanted(Struct, frozen=True):
     """Which parts of a snapshot to show."""
 
     prefix: bytes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable, Coroutine
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.selecting.endpoints import (

@@ -7,7 +7,8 @@ import os
 import sys
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,7 +19,6 @@ from etcdpilot.console.selecting import cluster_selection
 from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_password
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import HostsAsked, PodsAsked, Selection

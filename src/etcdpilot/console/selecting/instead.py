@@ -1,6 +1,6 @@
 """What to do instead of a command that needs hosts, if etcdpilot does not manage them."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.etcd.endpoints import Endpoint

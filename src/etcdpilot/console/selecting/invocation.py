@@ -5,11 +5,12 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from enum import Enum
 from typing import Any
 
 import click
+from msgspec import Struct
 
 from etcdpilot.console.advice import FOR_PROGRAM, say, shown, ssh_option
 from etcdpilot.console.groups import flag
@@ -21,7 +22,6 @@ from etcdpilot.console.selecting.endpoints import (
     choose_cluster,
     split,
 )
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
@@ -40,8 +40,7 @@ class Format(Enum):
     NOTHING = "nothing"  # the command prints one JSON document at its end
 
 
-@dataclass(frozen=True, slots=True)
-class Invocation:
+class Invocation(Struct, frozen=True):
     """What the user has given. Options that the command does not have keep these defaults."""
 
     file: str | None = None

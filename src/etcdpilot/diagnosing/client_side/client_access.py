@@ -1,7 +1,7 @@
 """Reports members that answer etcdpilot, but that their clients or peers cannot reach."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.wording.firewall_advice import opening

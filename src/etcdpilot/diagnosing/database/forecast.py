@@ -6,7 +6,8 @@ from datetime import timedelta
 from itertools import combinations, groupby
 from statistics import median
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.units import roughly, size
 
 LEAST_SECONDS = 600.0  # a shorter time says nothing about a day
@@ -17,8 +18,7 @@ TOO_LITTLE_DATA = "not enough data yet"
 Sizes = Sequence[tuple[float, int]]  # times in seconds, and bytes in use; oldest first
 
 
-@dataclass(frozen=True, slots=True)
-class Forecast:
+class Forecast(Struct, frozen=True):
     """`growth`: bytes a second, seen for `period` seconds. `days` until the quota is reached:
     infinite if the database does not grow, or if its quota is switched off."""
 

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, serving_apart
 from etcdpilot.diagnosing.database.data import differences_in

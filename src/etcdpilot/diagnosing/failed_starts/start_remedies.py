@@ -1,7 +1,7 @@
 """Advises on a member that does not start, if the cause is not in its data."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.database.histories import answering_copies

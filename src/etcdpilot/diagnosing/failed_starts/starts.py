@@ -1,7 +1,7 @@
 """Reports members that do not start, or crash-loop. That needs access to their hosts."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import BY_REPAIR, is_forming, is_on, quorum_of
 from etcdpilot.diagnosing.failed_starts.data_remedies import (

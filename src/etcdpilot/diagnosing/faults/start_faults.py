@@ -7,7 +7,9 @@ is gone.
 import re
 import stat
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.diagnosing.cluster_state import (
     metrics_of,
@@ -26,7 +28,6 @@ from etcdpilot.diagnosing.faults.unit_faults import (
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.knowledge import Known
@@ -54,8 +55,7 @@ NOT_READ = DataReport()
 OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them
 
 
-@dataclass(frozen=True, slots=True)
-class FailedMember:
+class FailedMember(Struct, frozen=True):
     """Holds the verdict on a member that does not work or has just started, with its evidence.
 
     `faults` has what must be repaired, in this order. `is_supported`: the other members are known

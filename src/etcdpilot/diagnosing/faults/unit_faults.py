@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import stat
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.unit_edits import directives, suspects
 from etcdpilot.libs.systemd_failures import failures

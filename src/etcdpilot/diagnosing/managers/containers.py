@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.managers.unkept_data import with_unkept_data
 from etcdpilot.lint.compose_service import ServiceKey

@@ -4,7 +4,7 @@ import json
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standings_of_voters
 from etcdpilot.diagnosing.database.data import active_alarms

@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import ABOUT_RELEASES, standings_of_voters
 from etcdpilot.diagnosing.faults.start_faults import FailedMember, denied_path, failed_members

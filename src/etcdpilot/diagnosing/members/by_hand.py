@@ -9,8 +9,9 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping
 
+from msgspec import Struct
+
 from etcdpilot.diagnosing.members.options import with_files
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import Manager
@@ -22,8 +23,7 @@ PEER_FILES = ("peer-cert-file", "peer-key-file", "peer-trusted-ca-file")
 OF_PEERS = ("peer-client-cert-auth", "peer-auto-tls", "heartbeat-interval", "election-timeout")
 
 
-@dataclass(frozen=True, slots=True)
-class OneStart:
+class OneStart(Struct, frozen=True):
     """What is known of how a member runs. Its command line lacks what comes from the environment or
     from a file, so a value that is not there becomes a placeholder."""
 

@@ -1,7 +1,7 @@
 """Finds what would go wrong at the next start of a working member of a cluster file."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.members.options import options_of

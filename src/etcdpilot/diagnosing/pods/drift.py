@@ -1,7 +1,7 @@
 """Reports objects of the members that somebody has edited or deleted."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, HealthQuestion

@@ -1,7 +1,7 @@
 """Makes the blocks of evidence of members in pods, from what Kubernetes says."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.model.redaction import redacted

@@ -1,7 +1,7 @@
 """Reports pods that are losing their claims, and members that have lost their pods."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of, standing

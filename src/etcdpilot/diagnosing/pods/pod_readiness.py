@@ -1,7 +1,7 @@
 """Reports pods whose etcd works, but to which their Service sends no clients."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.managers.health_checks import members_to_pass
 from etcdpilot.model.advice import Act, Remedy

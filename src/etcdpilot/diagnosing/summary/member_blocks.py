@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.faults.differences import differences_of_member

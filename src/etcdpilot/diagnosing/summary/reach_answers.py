@@ -4,7 +4,7 @@ Each voter gets an answer, and the cluster gets the weakest of them.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import examination_of, standing
 from etcdpilot.diagnosing.pods.pod_rules import OF_VOLUME_LOSS, with_pod_claim, with_pod_readiness

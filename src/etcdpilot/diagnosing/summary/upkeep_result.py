@@ -2,7 +2,7 @@
 not check."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, standing

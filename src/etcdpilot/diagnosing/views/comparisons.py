@@ -1,7 +1,7 @@
 """Finds the options of a member that another view contradicts."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import is_on, statuses_of
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake

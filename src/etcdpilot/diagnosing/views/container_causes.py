@@ -4,7 +4,7 @@ import posixpath
 import re
 import stat
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from difflib import get_close_matches
 
 from etcdpilot.diagnosing.cluster_state import statuses_of

@@ -1,7 +1,7 @@
 """Turns the mistakes of each member into findings, and puts causes before their consequences."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, standing
 from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name

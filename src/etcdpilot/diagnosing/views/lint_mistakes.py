@@ -1,7 +1,7 @@
 """Applies the rules of `lint` to the files of a member, and weighs them by how the member does."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.database.data import active_alarms

@@ -4,7 +4,7 @@ The member that fails is not the one that is wrong then, and no rejoin helps it.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.faults.start_faults import entries_of

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from copy import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct, field
 
 from etcdpilot.diagnosing.cluster_state import is_on, standing
 from etcdpilot.diagnosing.faults.start_faults import (
@@ -18,7 +20,6 @@ from etcdpilot.diagnosing.faults.start_faults import (
     entries_of,
     running_name,
 )
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.edits import MemberEdit
@@ -43,8 +44,7 @@ OF_FILES = {StartFault.PERMISSION, StartFault.CERTIFICATE, StartFault.LOCKED}  #
 LISTENING = ("listen-peer-urls", "listen-client-urls", "listen-metrics-urls")
 
 
-@dataclass(frozen=True, slots=True)
-class Mistake:
+class Mistake(Struct, frozen=True):
     """Describes one mistake in a member's configuration, and the changes of options that correct
     it.
 

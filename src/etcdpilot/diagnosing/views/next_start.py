@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.diagnosing.views.whole_files import without_options

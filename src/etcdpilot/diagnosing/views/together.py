@@ -5,7 +5,7 @@ other member, and if no rule would take it back at the next look.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 from itertools import product
 
 from etcdpilot.diagnosing.views import comparisons

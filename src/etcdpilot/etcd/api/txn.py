@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import Enum
 from typing import Literal
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
-from etcdpilot.libs.values import dataclass
 
 Operator = Literal["=", "==", "!=", ">", "<"]
 RESULTS = {

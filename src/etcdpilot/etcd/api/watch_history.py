@@ -12,7 +12,8 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.keep_alive import now

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from types import TracebackType
 from typing import TYPE_CHECKING
 
@@ -21,7 +21,6 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Lost, NotFound, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import RangeResult
 
 PAUSE = 0.2

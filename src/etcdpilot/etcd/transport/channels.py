@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from dataclasses import field
+from dataclasses import dataclass, field
 
 import grpc
 import grpc.aio
@@ -14,7 +14,6 @@ from etcdpilot.etcd.transport.authorities import system_authorities
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.files.user_files import UnreadableFile
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 
 SETTINGS: tuple[tuple[str, int], ...] = (

@@ -8,7 +8,7 @@ import os
 import socket
 import ssl
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem

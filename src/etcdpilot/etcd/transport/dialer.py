@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from etcdpilot.model.unreachable import PROBE_NAME

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
+from dataclasses import dataclass
 from enum import Enum
 
 from google.protobuf.message import Message
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.libs.values import dataclass
 
 
 class CallKind(Enum):

@@ -15,7 +15,7 @@ import ssl
 import tempfile
 import threading
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.etcd.endpoints import Endpoint

@@ -9,8 +9,9 @@ import asyncio
 import json
 import secrets
 import ssl
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.transport.channels import Tls
@@ -61,8 +62,7 @@ async def write_size(client: CoreClient, token: str, size: int) -> None:
     await client.kv.put(f"{PREFIX}/{token}/_config/size", str(size))
 
 
-@dataclass(frozen=True, slots=True)
-class Registered:
+class Registered(Struct, frozen=True):
     """The members under a token, in the order of their registration: hex ID, and
     `name=peerURL[,name=peerURL]`."""
 

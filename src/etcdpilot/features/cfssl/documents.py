@@ -5,9 +5,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.files.user_files import parse_json
@@ -18,8 +19,7 @@ from etcdpilot.model.inputs import CFSSL_JSON
 _LONGEST = timedelta(days=106751)  # what fits into Go's count of nanoseconds: 292 years
 
 
-@dataclass(frozen=True, slots=True)
-class JsonObject:
+class JsonObject(Struct, frozen=True):
     """One JSON object; `path` says where it stands, for the words of an error, `code` is the one of
     its errors."""
 

@@ -2,8 +2,9 @@
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+
+from msgspec import Struct, field
 
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import CONFIGURATION, POLICY, CfsslError
@@ -21,8 +22,7 @@ RESTRICTIONS = ("name_whitelist", "csr_whitelist")
 BACKDATE = timedelta(minutes=5)
 
 
-@dataclass(frozen=True, slots=True)
-class SigningProfile:
+class SigningProfile(Struct, frozen=True):
     """How a leaf is signed. `usages` are cfssl's words as given."""
 
     name: str
@@ -60,8 +60,7 @@ DEFAULT = SigningProfile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Policy:
+class Policy(Struct, frozen=True):
     """The default and every named profile."""
 
     default: SigningProfile = DEFAULT

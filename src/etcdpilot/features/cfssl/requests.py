@@ -5,12 +5,12 @@ import ipaddress
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import timedelta
 from urllib.parse import urlsplit
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
+from msgspec import Struct
 
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import KEY_GENERATION, REQUEST, REQUEST_INVALID, CfsslError
@@ -29,8 +29,7 @@ HOST_ORDER = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourc
 _NAME = re.compile(r"[A-Za-z0-9_*](?:[A-Za-z0-9_*-]*[A-Za-z0-9_])?", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
-class CfsslRequest:
+class CfsslRequest(Struct, frozen=True):
     """What one JSON asks for. `expiry` and `path_length` count for a CA alone."""
 
     subject: x509.Name

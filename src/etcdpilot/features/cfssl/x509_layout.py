@@ -1,12 +1,12 @@
 """Certificates and requests as cfssl lays them out, with the key identifiers that it leaves out."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import datetime
 
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import AuthorityInformationAccessOID
+from msgspec import Struct
 
 from etcdpilot.features.cfssl.errors import REQUEST, CfsslError
 from etcdpilot.features.cfssl.policies import SigningProfile
@@ -16,8 +16,7 @@ from etcdpilot.pki.keys import PrivateKey, signing_hash
 from etcdpilot.pki.names import extended_key_usage, key_usage
 
 
-@dataclass(frozen=True, slots=True)
-class CfsslSigner:
+class CfsslSigner(Struct, frozen=True):
     """What signs: a CA's certificate and its key, and by which profile."""
 
     certificate: x509.Certificate

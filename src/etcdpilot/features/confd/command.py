@@ -1,7 +1,7 @@
 """The command confd: confd's own flags, with one dash or two, and its exit codes."""
 
 import os
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import click

@@ -7,7 +7,8 @@ import os
 import re
 import signal
 import tempfile
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.files.environment import user_command_environment
 
@@ -15,8 +16,7 @@ _PLACE = re.compile(r"\{\{\s*\.(src|dest)\s*\}\}")
 _KEPT_OUTPUT = 4096
 
 
-@dataclass(frozen=True, slots=True)
-class Ended:
+class Ended(Struct, frozen=True):
     """`problem` is empty when the command did what it should, else what is wrong, in confd's words
     where it has any."""
 

@@ -5,8 +5,9 @@ import os
 import socket
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import UTC, datetime
+
+from msgspec import Struct
 
 from etcdpilot.model.sentences import clean
 
@@ -18,8 +19,7 @@ def _to_stderr(line: str) -> None:
     print(clean(line), file=sys.stderr, flush=True)
 
 
-@dataclass(frozen=True, slots=True)
-class ConfdLog:
+class ConfdLog(Struct, frozen=True):
     level: str = "info"
     write: Callable[[str], None] = _to_stderr
 

@@ -6,9 +6,12 @@ import asyncio
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.features.confd.commands import Ended, filled, run
 from etcdpilot.features.confd.log import ConfdLog
@@ -205,8 +208,7 @@ class Processor:
         return outcome
 
 
-@dataclass(frozen=True, slots=True)
-class ConfdTemplate:
+class ConfdTemplate(Struct, frozen=True):
     """Read once, rendered for every state of its keys."""
 
     parsed: Parsed

@@ -5,8 +5,9 @@ flags win, unless `compat` asks for the program's way.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
 from typing import Any
+
+from msgspec.structs import asdict
 
 from etcdpilot.features.confd.log import LEVELS
 from etcdpilot.features.confd.values import FALSE, TRUE, CommandLine, ConfdSettings

@@ -2,8 +2,9 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
@@ -11,16 +12,14 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType
 
 
-@dataclass(frozen=True, slots=True)
-class State:
+class State(Struct, frozen=True):
     """Keys and values at or below the paths asked for, as they were at one revision."""
 
     entries: Mapping[bytes, bytes]
     revision: int
 
 
-@dataclass(frozen=True, slots=True)
-class KeyUpdate:
+class KeyUpdate(Struct, frozen=True):
     """One key's new value, or None when it was deleted."""
 
     key: bytes

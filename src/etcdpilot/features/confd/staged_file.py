@@ -8,9 +8,10 @@ import pwd
 import secrets
 import stat
 import tempfile
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
+
+from msgspec import Struct
 
 from etcdpilot.features.confd.values import Resource
 from etcdpilot.files.file_locks import open_handle
@@ -21,8 +22,7 @@ _KEPT = -1  # for fchown
 _IN_PLACE = (errno.EBUSY, errno.EXDEV)
 
 
-@dataclass(frozen=True, slots=True)
-class Staged:
+class Staged(Struct, frozen=True):
     """The new file beside its destination; `warnings` say which wishes about its owner could not be
     met. It gets its `owner` (user and group) last: until then its owner could change what
     `check_cmd` reads."""

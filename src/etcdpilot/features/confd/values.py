@@ -1,15 +1,15 @@
 """confd's words: what a template resource asks for, and how the whole program is set."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 # What Go's strconv.ParseBool accepts.
 TRUE, FALSE = ("1", "t", "T", "TRUE", "true", "True"), ("0", "f", "F", "FALSE", "false", "False")
 
 
-@dataclass(frozen=True, slots=True)
-class Resource:
+class Resource(Struct, frozen=True):
     """One `[template]` table. Times are seconds, 0 for none; `mode` is None to keep what the file
     has.
 
@@ -34,8 +34,7 @@ class Resource:
     min_reload_interval: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class ConfdSettings:
+class ConfdSettings(Struct, frozen=True):
     """confd.toml and the command line together. `compat`: be wrong exactly where confd is wrong."""
 
     nodes: tuple[str, ...] = ()
@@ -62,8 +61,7 @@ class ConfdSettings:
     compat: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class CommandLine:
+class CommandLine(Struct, frozen=True):
     """What the flags set, by the names of Settings; `wants` is what to do instead of running: "",
     version or help."""
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import asdict, dataclass, fields, replace
+from copy import replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
+
+from msgspec import Struct
+from msgspec.structs import asdict, fields
 
 from etcdpilot.console.selecting.endpoints import ExternalCluster, if_managed
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
@@ -30,8 +33,7 @@ if TYPE_CHECKING:
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
 
-@dataclass(frozen=True, slots=True)
-class DashboardAction:
+class DashboardAction(Struct, frozen=True):
     """`do` is one of TITLES. The others are the fields of its form, or empty."""
 
     do: str

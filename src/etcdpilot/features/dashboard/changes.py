@@ -5,10 +5,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import size
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
@@ -47,8 +48,7 @@ class Happening(NamedTuple):
     members: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedMember:
+class RecordedMember(Struct, frozen=True):
     name: str
     state: str
     id: str = ""

@@ -6,10 +6,11 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from enum import Enum
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.backup_stores import opened_snapshot
@@ -43,8 +44,7 @@ class KeyScope(Enum):
     KEY = "key"  # the prefix is the whole key
 
 
-@dataclass(frozen=True, slots=True)
-class ChosenKeys:
+class ChosenKeys(Struct, frozen=True):
     """The keys of a scope, for `in`."""
 
     prefix: bytes
@@ -62,8 +62,7 @@ class ChosenKeys:
                 return not rest
 
 
-@dataclass(frozen=True, slots=True)
-class UndoWish:
+class UndoWish(Struct, frozen=True):
     """One of `backup`, `revision` and `at` says when. Or `change` names an undo to take back."""
 
     prefix: bytes
@@ -80,8 +79,7 @@ class UndoWish:
         return bool(self.backup or self.revision or self.at or self.change)
 
 
-@dataclass(frozen=True, slots=True)
-class EarlierKeys:
+class EarlierKeys(Struct, frozen=True):
     """`kvs`: in the order of bytes. `revision`: theirs, unless they are from a backup."""
 
     kvs: AsyncIterator[KeyValue]
@@ -89,8 +87,7 @@ class EarlierKeys:
     revision: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class UndoOffer:
+class UndoOffer(Struct, frozen=True):
     """`token` names it in the approval. `command` is None if `kv undo` would change more keys."""
 
     plan: UndoPlan

@@ -24,8 +24,8 @@ from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, happ
 from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import state_home
 
@@ -273,7 +273,7 @@ def record_status(
     changed, seen, content = row or (0.0, at, "")
     before = own
     with suppress(ValueError, KeyError, TypeError):
-        before = decode(RecordedStatus, json.loads(content))
+        before = from_json(RecordedStatus, json.loads(content))
     if at - seen > PAUSE_SECONDS:
         what = f"No dashboard has watched for {briefly(timedelta(seconds=at - seen))}"
         add_events(db, [Happening(at, "dashboard", what)])
@@ -281,7 +281,7 @@ def record_status(
     if status != own and status != before and not is_overtaken:
         add_events(db, list(happened(before, status, at)))
         changed, before = at, status
-    values = (changed, max(at, seen), json.dumps(encode(before or status)))
+    values = (changed, max(at, seen), json.dumps(to_json(before or status)))
     db.execute("INSERT OR REPLACE INTO sight VALUES (1, ?, ?, ?)", values)
 
 

@@ -11,8 +11,9 @@ import asyncio
 import re
 import time
 from collections.abc import AsyncIterator, Iterator
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
 
@@ -28,8 +29,7 @@ FIRST, LAST = 0x2D, 0x7A  # bytes that are usual in keys: from `-` to `z`
 CHEAP = 20_000  # keys that etcd may visit again and again
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(Struct, frozen=True):
     """A key, or a folder with the number of keys in it. `path` is the whole key, or prefix."""
 
     path: bytes
@@ -40,8 +40,7 @@ class Entry:
         return self.keys > 0
 
 
-@dataclass(frozen=True, slots=True)
-class Level:
+class Level(Struct, frozen=True):
     """`more` is where the next page begins; empty at the end."""
 
     entries: tuple[Entry, ...]
@@ -65,8 +64,7 @@ async def list_level(
     return Level(tuple(found))
 
 
-@dataclass(frozen=True, slots=True)
-class KeySpan:
+class KeySpan(Struct, frozen=True):
     """The keys from `begin` to `end`, which all start with `base`, and the first of them."""
 
     base: bytes

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
+from msgspec import Struct
+
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import (
@@ -56,8 +58,7 @@ class NoSuchPage(SpecError):
     """The server answers it with the status 404."""
 
 
-@dataclass(frozen=True, slots=True)
-class Visit:
+class Visit(Struct, frozen=True):
     """A request for a page of a cluster. `is_update`: it comes from the page, not from a person."""
 
     cluster: WatchedCluster
@@ -115,8 +116,7 @@ class Page:
     is_answer: bool = False  # to a form, so it cannot be asked for again
 
 
-@dataclass(frozen=True, slots=True)
-class Frame:
+class Frame(Struct, frozen=True):
     """Around a page: which cluster it is about, and what this server allows."""
 
     clusters: Sequence[WatchedCluster]

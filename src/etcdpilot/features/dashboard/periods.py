@@ -7,8 +7,9 @@ import time
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.features.dashboard.history import DAY, KEPT_SECONDS, STEP, step_for
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import moment_of
 
@@ -21,8 +22,7 @@ LONGEST = 365 * DAY
 TIME_FORMS = "10m, 14:05 or 2026-01-31 14:05:30"
 
 
-@dataclass(frozen=True, slots=True)
-class ShownPeriod:
+class ShownPeriod(Struct, frozen=True):
     """Seconds since 1970. One point of a chart stands for `width` seconds."""
 
     begin: int

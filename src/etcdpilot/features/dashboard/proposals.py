@@ -12,7 +12,8 @@ import hashlib
 import json
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.changing.dialog import require_named_removals
@@ -20,10 +21,10 @@ from etcdpilot.console.errors import unforeseen
 from etcdpilot.console.selecting.endpoints import execute_on, preview_on
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.hosts.concurrency import cancel_all
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.runs import PlanOutline, outline
 from etcdpilot.model.plans.saved_plans import without_secrets
+from etcdpilot.model.plans.stored_plan import plan_to_json
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
 from etcdpilot.workflows.change.interface import Goal
@@ -44,7 +45,7 @@ BEGIN_SECONDS = 120.0  # to fetch programs before the first step
 def digest(plan: Plan) -> str:
     """Of everything that a plan does, with the contents of files. Reasons may be worded differently
     the next time."""
-    document = encode(replace(without_secrets(plan), warnings=()))
+    document = plan_to_json(replace(without_secrets(plan), warnings=()))
     for planned in document["steps"]:
         planned["step"].pop("because", None)
     return hashlib.sha256(json.dumps(document).encode()).hexdigest()

@@ -7,7 +7,8 @@ X-Etcd-Index, without which a member waits from the beginning and counts itself 
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.features.discovery.registry import DiscoveryToken, RegisteredMember
 
@@ -16,8 +17,7 @@ SIZE = "_config/size"
 NOT_FOUND, NODE_EXISTS = 100, 105
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveryResponse:
+class DiscoveryResponse(Struct, frozen=True):
     """What goes out: status, body, and the index of the store."""
 
     status: int

@@ -8,8 +8,9 @@ import secrets
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.libs.durable_files import make_directory
@@ -38,15 +39,13 @@ class Full(Exception):
     """The service takes no more of what was sent."""
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveryToken:
+class DiscoveryToken(Struct, frozen=True):
     token: str
     size: int
     at: int  # index at which it was made
 
 
-@dataclass(frozen=True, slots=True)
-class RegisteredMember:
+class RegisteredMember(Struct, frozen=True):
     """A member that registered: `value` is `name=peerURL[,name=peerURL]`, `at` the index at which
     it came."""
 

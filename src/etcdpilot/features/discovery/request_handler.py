@@ -4,9 +4,10 @@ import asyncio
 import re
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
 from urllib.parse import parse_qs
 from weakref import WeakValueDictionary
+
+from msgspec import Struct
 
 from etcdpilot.features.discovery import protocol
 from etcdpilot.features.discovery.protocol import DiscoveryResponse
@@ -31,8 +32,7 @@ MOST_POLLS = 10_000
 DEFAULT_SIZE = 3
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveryRequest:
+class DiscoveryRequest(Struct, frozen=True):
     method: str
     path: str
     query: Mapping[str, str]

@@ -10,9 +10,10 @@ import ssl
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.etcd.transport.tls_context import readable
 from etcdpilot.etcd.transport.tls_files import read_client_files
@@ -43,8 +44,7 @@ FORGET_EVERY = 3600.0
 MOST_CONNECTIONS = 12_000
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoverySettings:
+class DiscoverySettings(Struct, frozen=True):
     """`public` is the address that tokens are handed out under, where it is not the one that is
     listened on."""
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec import Struct
 
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.backup_stores import Finder
@@ -20,7 +21,6 @@ from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invo
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.permissions import KEY_PERMISSIONS
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 from etcdpilot.observing.members.member_status import reconsider_avoided
@@ -37,8 +37,7 @@ BACKUP = functools.partial(
 PREFIX = flag("--prefix", help="Include all keys that begin with KEY.")
 
 
-@dataclass(frozen=True, slots=True)
-class KeyCluster:
+class KeyCluster(Struct, frozen=True):
     """The cluster of a cluster file, or one that is reached by its endpoints."""
 
     call: Invocation

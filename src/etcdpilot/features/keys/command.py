@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import asdict
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
@@ -383,7 +384,7 @@ def flannel(where: KeyCluster, source: Path, prefix: str) -> None:
     end_if_dry(f"Would write the network {network.network} to {key}.")
     revision, second = asyncio.run(put_network(where, key, raw))
     if where.call.wants_json:
-        settings = {name: getattr(network, name) for name in type(network).__dataclass_fields__}
+        settings = asdict(network)
         click.echo(
             document.dump({"key": key, "revision": revision, "v2": second, "network": settings})
         )

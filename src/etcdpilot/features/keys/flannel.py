@@ -7,8 +7,9 @@ an impossible value and fails later, that too is a problem here.
 
 import ipaddress
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.files.user_files import parse_json
 from etcdpilot.model.errors import Problem, SpecError
@@ -22,8 +23,7 @@ REMOVED_BACKENDS = ("ali-vpc", "awsvpc", "gce")
 FOUR_SUBNETS = "network must be able to accommodate at least four subnets"
 
 
-@dataclass(frozen=True, slots=True)
-class FlannelNetwork:
+class FlannelNetwork(Struct, frozen=True):
     """What flannel will do with the file: `subnet_length` is each host's, `first` and `last` are
     the subnets it gives."""
 
@@ -34,8 +34,7 @@ class FlannelNetwork:
     backend: str
 
 
-@dataclass(frozen=True, slots=True)
-class _Family:
+class _Family(Struct, frozen=True):
     """The four fields of IPv4 or of IPv6, and the lengths that flannel allows them."""
 
     network: str

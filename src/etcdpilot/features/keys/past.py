@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import click
+from msgspec import Struct
 
 from etcdpilot.backups.lineage import Lineage, request_running_cluster
 from etcdpilot.console.advice import warn
@@ -28,7 +29,6 @@ from etcdpilot.features.keys.queries import (
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.answers import Header, WatchEvent
@@ -48,8 +48,7 @@ USE_REVISION = Remedy(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class PastState:
+class PastState(Struct, frozen=True):
     """A backup or a recorded moment. With neither, etcd itself."""
 
     where: KeyCluster

@@ -6,10 +6,11 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
@@ -21,8 +22,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.keys.tree import Branch
 
 
-@dataclass(frozen=True, slots=True)
-class KeySelection:
+class KeySelection(Struct, frozen=True):
     """`revision` 0 is the present one, `limit` 0 is all."""
 
     key: bytes
@@ -32,8 +32,7 @@ class KeySelection:
     keys_only: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class KeyPage:
+class KeyPage(Struct, frozen=True):
     """`count` is how many keys there are, whatever the limit."""
 
     header: Header
@@ -41,8 +40,7 @@ class KeyPage:
     kvs: AsyncIterator[KeyValue]
 
 
-@dataclass(frozen=True, slots=True)
-class CompactedGap:
+class CompactedGap(Struct, frozen=True):
     """Changes from one revision up to, not including, the other are compacted, so they
     are unknown."""
 

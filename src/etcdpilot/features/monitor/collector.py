@@ -10,8 +10,10 @@ import math
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
+
+from msgspec import Struct
 
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.recovery.backup_stores import find_where
@@ -28,7 +30,6 @@ from etcdpilot.diagnosing.database.data import digests_in, quota_of
 from etcdpilot.diagnosing.database.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
@@ -181,8 +182,7 @@ def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:
     return replace(found, evidence=evidence, findings=tuple(findings))
 
 
-@dataclass(frozen=True, slots=True)
-class DataDifference:
+class DataDifference(Struct, frozen=True):
     """Whether all members hold the same data, as the last comparison found: large databases are
     compared seldom."""
 

@@ -6,10 +6,11 @@ It asks only for metrics that every release of etcd has, and for those of `monit
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from msgspec import Struct
+
 from etcdpilot.diagnosing import thresholds
 from etcdpilot.features.monitor.rules import COMMIT, FSYNC, QUOTA, ROUND_TRIP, SIZE, USED, Series
 from etcdpilot.features.monitor.targets import MonitoredCluster
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.state.member_state import majority
 
@@ -22,8 +23,7 @@ Steps = tuple[tuple[str, float | None], ...]  # colours, and from which value on
 DAY = 86400
 
 
-@dataclass(frozen=True, slots=True)
-class Panel:
+class Panel(Struct, frozen=True):
     """`queries`: names of lines, which may use labels, and expressions."""
 
     title: str

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import field
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from msgspec import Struct, field
 from prometheus_client.core import GaugeMetricFamily
 
 from etcdpilot.console.advice import shown
 from etcdpilot.diagnosing.database.data import active_alarms
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Severity
@@ -31,22 +30,19 @@ SEVERITIES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class KnownBackups:
+class KnownBackups(Struct, frozen=True):
     """When the newest verified backup was taken, and when a backup was last restored as a test."""
 
     newest: datetime | None
     tested: datetime | None
 
 
-@dataclass(frozen=True, slots=True)
-class KnownTimer:
+class KnownTimer(Struct, frozen=True):
     last_run: datetime | None
     deadline: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterLook:
+class ClusterLook(Struct, frozen=True):
     """`equal`: whether all members hold the same data. None: unknown."""
 
     diagnosis: Diagnosis

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
+from msgspec import Struct
+
 from etcdpilot.diagnosing.thresholds import (
     ELECTIONS_PERIOD,
     ENOUGH_SAMPLES,
@@ -32,7 +34,6 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.features.monitor.scrape_config import SCRAPE_SECONDS
 from etcdpilot.features.monitor.targets import MonitoredCluster
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, mention
 
 CRITICAL, WARNING = "critical", "warning"
@@ -53,8 +54,7 @@ SIZE, USED = "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use
 QUOTA = "etcd_server_quota_backend_bytes"
 
 
-@dataclass(frozen=True, slots=True)
-class Alert:
+class Alert(Struct, frozen=True):
     """`lasts`: how long the expression must be true. `codes`: the findings of `doctor` that say the
     same. Without a severity, the expression brings the label."""
 

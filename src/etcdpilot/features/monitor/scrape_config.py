@@ -4,9 +4,9 @@ from typing import Any
 from urllib.parse import urlencode
 
 import yaml
+from msgspec import Struct
 
 from etcdpilot.features.monitor.targets import MonitoredCluster, Target
-from etcdpilot.libs.values import dataclass
 
 SCRAPE_SECONDS = 15
 TARGETS_PATH = "/targets"
@@ -15,8 +15,7 @@ TARGETS_PATH = "/targets"
 TARGETS_SECONDS = 10
 
 
-@dataclass(frozen=True, slots=True)
-class ClientFiles:
+class ClientFiles(Struct, frozen=True):
     """Absolute paths, as Prometheus reads them. Empty for none."""
 
     ca: str = ""

@@ -2,10 +2,11 @@
 metrics."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -16,8 +17,7 @@ from etcdpilot.model.spec.interfaces import is_unread
 ANY_ADDRESS = ("0.0.0.0", "::")
 
 
-@dataclass(frozen=True, slots=True)
-class Target:
+class Target(Struct, frozen=True):
     """One member. `address` is HOST:PORT."""
 
     member: str
@@ -25,8 +25,7 @@ class Target:
     secure: bool
 
 
-@dataclass(frozen=True, slots=True)
-class MonitoredCluster:
+class MonitoredCluster(Struct, frozen=True):
     """`selection` works in every directory. `managed`: there is
     a cluster file, and etcdpilot manages the hosts."""
 

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from math import inf
 
+from msgspec import Struct
+
 IDLE_SECONDS = 60.0  # at least, between two rounds of a cluster that needs nothing
 IDLE_SHARE = 0.04  # of a core, for all such rounds together: with many clusters they are rarer
 FIRST_RETRY, LAST_RETRY = 2.0, 120.0
@@ -16,8 +18,7 @@ BUSY, MOST = 4, 24
 RECORDER_RETRY = 15.0
 
 
-@dataclass(frozen=True, slots=True)
-class RoundOrder:
+class RoundOrder(Struct, frozen=True):
     """`folder` is for the files of all clusters. `image`: that of etcdpilot, for their pods."""
 
     key: str
@@ -27,8 +28,7 @@ class RoundOrder:
     records: bool = False  # it is no round, but the recorder of `backup.stream`
 
 
-@dataclass(frozen=True, slots=True)
-class RoundResult:
+class RoundResult(Struct, frozen=True):
     """`settled`: nothing is left to do or to wait for. `due_in`: seconds until the next
     maintenance. `cpu`: the seconds of processor time that the round has taken."""
 

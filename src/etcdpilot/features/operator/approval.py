@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.model.codec import decode
+from msgspec import Struct
+
+from etcdpilot.model.json_values import from_json
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
@@ -27,8 +28,7 @@ class ApprovalState(Enum):
     EXPIRED = "Expired"  # its `warnings` say why
 
 
-@dataclass(frozen=True, slots=True)
-class Approval:
+class Approval(Struct, frozen=True):
     """`request`: what is planned, with the name of the backup in place of `latest`. `asked`: the
     annotation that has led to it; empty for the operator's own proposals. `change`: one of the
     maintenance. `subject`: a digest of the spec, and of the data that is restored. `cluster`: the
@@ -66,7 +66,7 @@ class Approval:
 def approval_in(resource: dict[str, Any]) -> Approval | None:
     """One that another release has written counts as missing, so it is proposed again."""
     try:
-        found: Approval = decode(Approval, resource.get("status", {})["approval"])
+        found: Approval = from_json(Approval, resource.get("status", {})["approval"])
     except KeyError, ValueError:
         return None
     return found

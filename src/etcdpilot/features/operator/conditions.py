@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import UTC, datetime
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.clusterfile.resource import section
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks
@@ -33,8 +35,7 @@ FOLLOW_NEXT_STEP = "Follow status.nextStep."
 Document = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceCondition:
+class ResourceCondition(Struct, frozen=True):
     """`holds`: None if it is not known."""
 
     type: str
@@ -43,8 +44,7 @@ class ResourceCondition:
     message: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class StatusProblem:
+class StatusProblem(Struct, frozen=True):
     """Something that needs a person, or time. `code` is one that `explain` knows, or empty."""
 
     reason: str

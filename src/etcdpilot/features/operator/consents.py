@@ -2,8 +2,9 @@
 digest covers these very losses, so a request that stays in Git accepts no later one."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from functools import partial
+
+from msgspec import Struct
 
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.state.directory import StateFolder
@@ -13,8 +14,7 @@ from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.repair.lost_writes import accept
 
 
-@dataclass(frozen=True, slots=True)
-class PendingConsent:
+class PendingConsent(Struct, frozen=True):
     step: str
     warnings: tuple[str, ...]
     subject: tuple[str, ...]  # what is given up, by names that stay the same while clients write

@@ -7,7 +7,8 @@ the planner.
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.drivers.owned_fields import version_of, write_owned
 from etcdpilot.drivers.pod_objects import MemberObjects, reference

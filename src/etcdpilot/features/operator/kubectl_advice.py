@@ -3,7 +3,7 @@
 import re
 import shlex
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from etcdpilot.features.operator.requests import WITHOUT_PLAN, read_request

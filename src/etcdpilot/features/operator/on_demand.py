@@ -5,7 +5,7 @@ A task runs once for each new value, which `status.tasks.NAME.done` then repeats
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from functools import partial
 
@@ -19,8 +19,8 @@ from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.features.operator.upkeep import RoundUpkeep
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import Busy, ClusterFailed, SpecError
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.reports.maintenance import Outcome, Task
 from etcdpilot.model.spec.resources import OnDemand
 from etcdpilot.workflows.backup.backups import take_backup
@@ -81,7 +81,7 @@ async def run_task(task: OnDemand, report: ResourceReport, cluster: SelectedClus
     except Exception as error:
         before = last_failure(task, report)
         setback = Setback.after(before, unforeseen(error), report.name, datetime.now(UTC))
-        entry["setback"] = encode(setback, tagged=False)
+        entry["setback"] = to_json(setback)
     report.write({"tasks": {task.value: {**entry, "time": timestamp(datetime.now(UTC))}}})
     return entry["setback"] is None
 

@@ -10,7 +10,8 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.clusterfile.resource import revision_of
@@ -48,8 +49,8 @@ from etcdpilot.features.operator.status_writer import ResourceReport, StatusDial
 from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError, SpecError, StalePlanError
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
@@ -229,7 +230,7 @@ async def expire_after(
 
 
 def record(report: ResourceReport, approval: Approval | None, version: str = "") -> None:
-    fields: dict[str, object] = {"approval": approval and encode(approval, tagged=False)}
+    fields: dict[str, object] = {"approval": approval and to_json(approval)}
     if approval is not None and approval.state is RUNNING:
         fields["approvedAt"] = timestamp(datetime.now(UTC))
     if approval is not None and approval.state is ApprovalState.DONE and approval.asked:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment, moment_of
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
@@ -53,8 +54,7 @@ BACKUP = re.compile(r"([A-Za-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)  # ne
 KEPT_CLAIM = re.compile(r"[a-z0-9][\w.-]*:pvc/[a-z0-9][a-z0-9.-]*", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
-class OperatorRequest:
+class OperatorRequest(Struct, frozen=True):
     """`options`: names with their values, which are empty for flags."""
 
     verb: str

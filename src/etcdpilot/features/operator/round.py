@@ -9,7 +9,8 @@ import json
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from math import inf
 from pathlib import Path
@@ -42,9 +43,9 @@ from etcdpilot.features.operator.verdict import (
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
 from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
@@ -335,7 +336,7 @@ class Round:
             if was_costly() and not isinstance(error, PASSING):
                 before = Setback.read(report.status.get(key))
                 setback = Setback.after(before, error, report.name, datetime.now(UTC))
-                report.write({key: encode(setback, tagged=False)})
+                report.write({key: to_json(setback)})
             raise
         report.write({key: None})
 

@@ -6,23 +6,24 @@ whole backup again. So the tries become rare, while the rounds go on with everyt
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime, timedelta
+
+from msgspec import Struct
 
 from etcdpilot.features.operator.conditions import StatusProblem, timestamp
 from etcdpilot.features.operator.kubectl_advice import for_reader
-from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.json_values import AwareTime, from_json
 from etcdpilot.model.next_step import repairs_in
 from etcdpilot.model.spec.resources import ResourceName
 
 FIRST_WAIT, LONGEST_WAIT = timedelta(seconds=30), timedelta(hours=1)
 
 
-@dataclass(frozen=True, slots=True)
-class Setback:
+class Setback(Struct, frozen=True):
     failures: int
-    until: datetime
+    until: AwareTime
     what: str
     why: str
     remedy: str
@@ -42,7 +43,7 @@ class Setback:
     @classmethod
     def read(cls, document: object) -> Setback | None:
         try:
-            found: Setback = decode(cls, document)
+            found: Setback = from_json(cls, document)
         except ValueError:
             return None
         return found

@@ -2,7 +2,9 @@
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.backups.stream.moments import locate
@@ -23,8 +25,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.own.backups import LATEST
 
 
-@dataclass(frozen=True, slots=True)
-class RequestedSnapshot:
+class RequestedSnapshot(Struct, frozen=True):
     """`pinned` names the same data when `latest` has become another."""
 
     snapshot: SnapshotFile

@@ -4,7 +4,7 @@ Each is a text that begins with its name. A person accepts it by that name, in a
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.features.operator.conditions import MOST_PROBLEMS

@@ -6,7 +6,8 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import NoReturn
 
 from etcdpilot.drivers.owned_fields import version_of

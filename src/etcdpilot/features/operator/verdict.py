@@ -1,7 +1,8 @@
 """Joins what a round knows into one list of problems with one next step. No I/O."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from datetime import datetime
 
 from etcdpilot.features.operator import conditions

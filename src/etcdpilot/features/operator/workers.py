@@ -19,9 +19,11 @@ import sys
 import traceback
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
-from dataclasses import asdict, replace
+from copy import replace
 from importlib import import_module
 from typing import NoReturn
+
+from msgspec.structs import asdict
 
 from etcdpilot.etcd.transport.probe_deadlines import SCALE_VARIABLE
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult

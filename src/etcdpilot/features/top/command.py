@@ -10,11 +10,11 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
-from dataclasses import asdict
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import asdict
 
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import select_cluster
@@ -214,7 +214,10 @@ def document_of(view: TopScreen) -> dict[str, Any]:
     writes = [asdict(each) | {"prefix": printable(each.prefix)} for each in view.writes]
     document: dict[str, Any] = asdict(view)
     document |= {"writes": writes, "requests": dict(view.requests)}
-    forecast = document.pop("forecast") or {"growth": 0.0, "period": None, "days": None}
+    document["members"] = [asdict(each) for each in view.members]
+    del document["forecast"]
+    no_forecast = {"growth": 0.0, "period": None, "days": None}
+    forecast = asdict(view.forecast) if view.forecast else no_forecast
     document |= {"growth": forecast["growth"], "growth_period": forecast["period"]}
     document["days_until_full"] = forecast["days"]
     for each in (document, *document["members"]):

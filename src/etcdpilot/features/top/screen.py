@@ -3,13 +3,13 @@
 from collections.abc import Callable, Iterator, Sequence
 from itertools import zip_longest
 
+from msgspec import Struct
 from rich.text import Text
 
 from etcdpilot.console.findings.status import quorum_text
 from etcdpilot.console.text import clean, printable
 from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.database.forecast import TOO_LITTLE_DATA
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.status import ROLES
 from etcdpilot.model.units import milliseconds, plural, size, time_text
 from etcdpilot.workflows.live.rates import TopRow, TopScreen
@@ -20,8 +20,7 @@ LEAST_ROWS = 3  # of a table that is worth showing
 Cell = tuple[str, str]  # text and style
 
 
-@dataclass(frozen=True, slots=True)
-class Column:
+class Column(Struct, frozen=True):
     title: str
     width: int  # negative: aligned to the right
     cell: Callable[[TopRow], Cell]

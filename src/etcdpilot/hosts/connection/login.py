@@ -10,7 +10,7 @@ import subprocess
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from copy import replace
 from typing import Any
 from urllib.parse import unquote
 
@@ -19,6 +19,7 @@ from asyncssh.encryption import get_encryption_algs
 from asyncssh.kex import get_kex_algs
 from asyncssh.mac import get_mac_algs
 from asyncssh.public_key import get_certificate_algs, get_public_key_algs
+from msgspec import Struct
 
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.files.environment import user_command_environment
@@ -46,8 +47,7 @@ class NoAnswerInTime(TimeoutError):
     """str() is the number of seconds."""
 
 
-@dataclass(frozen=True, slots=True)
-class SshLogin:
+class SshLogin(Struct, frozen=True):
     """Where and how to log in. For an empty user, identity or jump host, and for port 22, the
     setting in ~/.ssh/config is used."""
 

@@ -4,8 +4,9 @@ import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
+
+from msgspec import Struct
 
 from etcdpilot.hosts.connection.root_shell import STATUS_DIGITS, Process, script_lines
 
@@ -18,8 +19,7 @@ class Stalled(Exception):
     """The host does not read the input of a script any more."""
 
 
-@dataclass(frozen=True, slots=True)
-class Printed:
+class Printed(Struct, frozen=True):
     """The result of a script. `status` is None if its end was not seen. `ended` may say why."""
 
     out: bytes

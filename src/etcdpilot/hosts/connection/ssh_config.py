@@ -21,10 +21,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.hosts.connection.route_hints import SYSTEM_FILE, USERS_FILE
-from etcdpilot.libs.values import dataclass
 
 EVALUATE_SECONDS = 30  # `Match exec` runs commands, and `CanonicalizeHostname` asks DNS
 # What is used besides the host, the user and the port, as asyncssh spells it.
@@ -37,8 +38,7 @@ class UnreadableSshConfig(ValueError):
     """str() names the file and the line."""
 
 
-@dataclass(frozen=True, slots=True)
-class SshSettings:
+class SshSettings(Struct, frozen=True):
     """`values`: by the name of the setting in lower case, as `ssh -G` prints them."""
 
     named: str  # the host as the user has named it

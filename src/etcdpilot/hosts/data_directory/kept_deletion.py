@@ -6,10 +6,11 @@ lacks its database, and cannot pass for an older, complete copy.
 
 from collections.abc import Iterable
 
+from msgspec import Struct
+
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import answers
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.pruned_copies import Hold
 from etcdpilot.model.reports.starts import MemberLocation
@@ -42,8 +43,7 @@ if [ -e "$copy" ]; then rmdir -- "$copy" 2>/dev/null || say left "$copy"; else r
 )
 
 
-@dataclass(frozen=True, slots=True)
-class GuardAnswer:
+class GuardAnswer(Struct, frozen=True):
     hold: Hold | None = None
     fingerprint: str = ""  # changes with the files
     left: tuple[str, ...] = ()  # directories that still have files which are not etcd's

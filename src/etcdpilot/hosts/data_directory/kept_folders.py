@@ -4,6 +4,8 @@ import posixpath
 import stat
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.data_directory.data import INDEXED
 from etcdpilot.hosts.scripts.script_output import pairs_in
@@ -15,8 +17,7 @@ from etcdpilot.model.reports.starts import ListedFile
 SEARCH_KEPT = script_beside(__file__, "search_kept.sh")
 
 
-@dataclass(frozen=True, slots=True)
-class DiskEntry:
+class DiskEntry(Struct, frozen=True):
     path: str
     inode: str = ""  # with its device
     size: int = 0

@@ -8,12 +8,14 @@ can it open it.
 import posixpath
 import stat
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import BinaryIO
+
+from msgspec import Struct
 
 from etcdpilot.hosts.data_directory.data_download import KEPT
 from etcdpilot.hosts.data_directory.data_files import PIECE, download
@@ -22,7 +24,6 @@ from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.scripts.script_output import answers
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
 from etcdpilot.model.state.written_cluster import WrittenCluster
@@ -209,8 +210,7 @@ class SwapState:
     listed: tuple[ListedFile, ...] = field(default=(), compare=False)  # with their stamps
 
 
-@dataclass(frozen=True, slots=True)
-class MemberData:
+class MemberData(Struct, frozen=True):
     """Needs only a shell beside the data. The methods raise HostFailed."""
 
     run_script: RunScript

@@ -8,6 +8,8 @@ import io
 import json
 from collections.abc import Sequence
 
+from msgspec import Struct
+
 from etcdpilot.hosts.data_directory.member_data import VACATE, MemberData
 from etcdpilot.hosts.foreign.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
 from etcdpilot.hosts.foreign.supervisord import (
@@ -18,9 +20,7 @@ from etcdpilot.hosts.foreign.supervisord import (
     with_status,
 )
 from etcdpilot.hosts.scripts.inventory import KILL_LEADERLESS, KILL_SUSPENDED
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import (
     AccessEdit,
@@ -32,6 +32,7 @@ from etcdpilot.model.edits import (
     SwapEdit,
 )
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.spec.managers import Kubeadm
@@ -151,8 +152,7 @@ systemctl show -p MainPID -p SubState -p Job -- "$1" | {{
 POD_PROCESS = FUNCTIONS + f"pod_process | grep . || echo {STARTING}"
 
 
-@dataclass(frozen=True, slots=True)
-class ForeignMember:
+class ForeignMember(Struct, frozen=True):
     """Is a unit, a container, a program of supervisord, or a static pod. Raises HostFailed."""
 
     installed: InstalledMember
@@ -189,7 +189,7 @@ class ForeignMember:
         machine = self.installed.machine
         try:
             document = json.loads(machine.read(self.record_path))
-            correction: MemberCorrection = decode(MemberCorrection, document)
+            correction: MemberCorrection = from_json(MemberCorrection, document)
         except OSError:
             return None
         except ValueError as error:
@@ -212,7 +212,7 @@ class ForeignMember:
         if self.unfinished() is None:
             await self.stage(correction)
             await self.keep_access(correction)
-        await self.write(self.record_path, json.dumps(encode(correction)).encode(), mode="600")
+        await self.write(self.record_path, json.dumps(to_json(correction)).encode(), mode="600")
 
     async def stage(self, correction: MemberCorrection) -> None:
         """Put whole files beside those that they replace, so that only a rename is left."""

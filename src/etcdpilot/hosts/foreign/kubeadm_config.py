@@ -2,8 +2,9 @@
 
 import json
 
+from msgspec import Struct
+
 from etcdpilot.hosts.consumer_host import LOOK_SECONDS, Runner
-from etcdpilot.libs.values import dataclass
 
 KEY = "ClusterConfiguration"
 COPY = "/etc/kubernetes/kubeadm-config.before-etcdpilot.yaml"
@@ -34,8 +35,7 @@ ask patch configmap kubeadm-config --type merge --patch "$patch"
 )
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigMap:
+class ConfigMap(Struct, frozen=True):
     """`api_servers`: the addresses of the nodes that have one."""
 
     uid: str

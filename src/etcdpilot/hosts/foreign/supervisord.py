@@ -1,7 +1,7 @@
 """Asks supervisord what runs in a member's group. Its files may differ from what it has loaded."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.spec.other_managers import Supervisord
 

@@ -6,7 +6,7 @@ gets a stamp only once it has been left alone for two seconds, by the clock of i
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.reports.starts import ListedFile
 

@@ -1,12 +1,12 @@
 """Removes everything that etcdpilot has installed on a host, except data."""
 
+from msgspec import Struct
+
 from etcdpilot.files.scripts import script_beside
 from etcdpilot.hosts.scripts.write import UNITS
-from etcdpilot.libs.values import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class Installation:
+class Installation(Struct, frozen=True):
     """What belongs to one member on its host. All paths are absolute."""
 
     unit: str  # like `timer`, without its ending

@@ -10,8 +10,9 @@ user has put in the place of the file.
 import re
 from collections.abc import Sequence
 
+from msgspec import Struct
+
 from etcdpilot.hosts.scripts.script_output import answers
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.host_checks import Firewall, FirewallKind
 from etcdpilot.model.state.locks import printable
 
@@ -107,8 +108,7 @@ LOSS = re.compile(r"([0-9.]+)% packet loss")
 AVERAGE = re.compile(r"(?:rtt|round-trip) [a-z/]+ = [0-9.]+/([0-9.]+)/")
 
 
-@dataclass(frozen=True, slots=True)
-class Measured:
+class Measured(Struct, frozen=True):
     """`ways`: address, average round trip in seconds, and the share of packets that were lost."""
 
     writes: tuple[float, ...]

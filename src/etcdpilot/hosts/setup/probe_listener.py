@@ -9,9 +9,10 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, closing, suppress
 
+from msgspec import Struct
+
 from etcdpilot.hosts.scripts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.scripts.write import GO_TO
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 
@@ -45,8 +46,7 @@ cd / && rm -rf -- "$place"
 ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}"
 
 
-@dataclass(frozen=True, slots=True)
-class Trial:
+class Trial(Struct, frozen=True):
     """`options`: those of etcd for its peer listener. `beside`: a temporary directory."""
 
     etcd: str

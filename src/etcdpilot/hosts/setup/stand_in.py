@@ -9,12 +9,11 @@ import os
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
 from etcdpilot.files.environment import child_environment
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.observation import Process
 from etcdpilot.rendering.stand_in import CA, CERTIFICATE, KEY, PLACE

@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot.libs.archives.formats import FileFormat, described, format_of, is_wrapped
 from etcdpilot.libs.archives.streams import (
     DECOMPRESSORS,
@@ -36,8 +38,7 @@ IN_SNAP = re.compile(rf"db|{INDEXED}\.snap|[0-9a-f]{{16}}\.snap\.db")
 LEFT_OVER = re.compile(r"(^|/)member/(snap|wal)/[^/]+$")  # such as db.tmp.123, from defragmenting
 
 
-@dataclass(frozen=True, slots=True)
-class Extracted:
+class Extracted(Struct, frozen=True):
     """`path`: a database file, or a data directory. `name`: of that in the archive; empty if it was
     only compressed. `layers`: from the outside."""
 

@@ -10,7 +10,8 @@ one's own.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.libs.gotemplate.builtins import BUILTINS
 from etcdpilot.libs.gotemplate.errors import (
@@ -41,8 +42,7 @@ __all__ = [
 ]
 
 
-@dataclass(frozen=True, slots=True)
-class Template:
+class Template(Struct, frozen=True):
     """A template that has been read, with the functions that it may call."""
 
     parsed: Parsed

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from etcdpilot.libs.gotemplate.escapers import printable
 from etcdpilot.libs.gotemplate.expressions import Scope
 from etcdpilot.libs.gotemplate.fmt import sprint, verb_of
@@ -34,8 +36,7 @@ MAX_DEPTH = 100_000
 """How deep templates may call templates; Go's own number."""
 
 
-@dataclass(frozen=True, slots=True)
-class Limits:
+class Limits(Struct, frozen=True):
     """Limits that no useful template reaches: for iterations and template calls together, and for
     written characters."""
 

@@ -29,9 +29,9 @@ from etcdpilot.libs.gotemplate.string_literals import quote
 from etcdpilot.libs.gotemplate.values import (
     NO_VALUE,
     Boxed,
+    GoStruct,
     Mapped,
     Pointer,
-    Struct,
     Value,
     held,
     indirect,
@@ -200,7 +200,7 @@ class Scope:
     def part(self, name: str, given: str, target: Value, has_arguments: bool) -> Value:
         """A struct's field or a map's element."""
         match target:
-            case Struct():
+            case GoStruct():
                 for (field, of), value in zip(target.type.fields, target.values, strict=True):
                     if field == name:
                         if has_arguments:

@@ -3,7 +3,8 @@ arguments."""
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
@@ -17,10 +18,10 @@ from etcdpilot.libs.gotemplate.string_literals import (
     quote_rune,
 )
 from etcdpilot.libs.gotemplate.values import (
+    GoStruct,
     Mapped,
     Pointer,
     Sequenced,
-    Struct,
     Value,
     is_nil,
     is_nothing,
@@ -86,9 +87,9 @@ class FormatVerb:
         if method and self.calls_methods and not self.sharp_v and self.letter in "vsxXq":
             value = method.call(value)
         match value:
-            case Mapped() | Struct() | Sequenced():
+            case Mapped() | GoStruct() | Sequenced():
                 return self.composite(value)
-            case Pointer(target=Mapped() | Struct() | Sequenced()) if is_top:
+            case Pointer(target=Mapped() | GoStruct() | Sequenced()) if is_top:
                 return "&" + self.value(value.target)
             case Pointer():
                 return self.address(value)
@@ -171,13 +172,13 @@ class FormatVerb:
 
     # What holds other things.
 
-    def composite(self, value: Mapped | Struct | Sequenced) -> str:
+    def composite(self, value: Mapped | GoStruct | Sequenced) -> str:
         match value:
             case Mapped(entries=entries):
                 form = "map[%s]"
                 keys = sorted_keys(value)
                 parts = [f"{self.value(key)}:{self.value(entries[key])}" for key in keys]
-            case Struct():
+            case GoStruct():
                 form = "{%s}"
                 parts = [
                     (f"{name}:" if self.plus_v or self.sharp_v else "") + self.value(part)

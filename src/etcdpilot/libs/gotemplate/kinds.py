@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cache
 from typing import Any
+
+from msgspec import Struct, field
 
 
 class Kind(Enum):
@@ -31,8 +32,7 @@ INTEGERS = frozenset({Kind.INT, Kind.UINT})
 NILLABLE = frozenset({Kind.SLICE, Kind.MAP, Kind.INTERFACE, Kind.VALUE})
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class GoType:
+class GoType(Struct, frozen=True, eq=False):
     """A type; two are the same when kind and text are.
 
     `fields` are a struct's, in order. `methods` map a name to what calls it: the receiver, then the
@@ -57,8 +57,7 @@ class GoType:
         return hash(self.text)
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Func:
+class Func(Struct, frozen=True, eq=False):
     """A function that a template may call. `call` gets values of its parameters' types and may
     raise FunctionError. If it is `variadic`, the last parameter can be repeated."""
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import Enum, auto
+
+from msgspec import Struct
 
 from etcdpilot.libs.gotemplate.printf import sprintf
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, quote
@@ -35,8 +36,7 @@ class TokenKind(Enum):
     KEYWORD = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Token:
+class Token(Struct, frozen=True):
     """A piece of a template: `position` counts characters from the start of the text, `line` from
     1."""
 

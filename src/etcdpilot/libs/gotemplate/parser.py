@@ -8,8 +8,9 @@ parser took.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
 from typing import NoReturn
+
+from msgspec import Struct
 
 from etcdpilot.libs.gotemplate import constants
 from etcdpilot.libs.gotemplate.errors import ParseError
@@ -49,8 +50,7 @@ _NUMBERS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Parsed:
+class Parsed(Struct, frozen=True):
     """A template's text and what it defines: itself under its own name, and every `define` and
     `block`."""
 

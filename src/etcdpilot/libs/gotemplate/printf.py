@@ -2,7 +2,8 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.fmt import FormatVerb

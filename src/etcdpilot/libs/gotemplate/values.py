@@ -8,9 +8,10 @@ such as that of a missing key. It is printed differently.
 No template gets arrays, byte slices, float32, nil pointers or functions as data."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
+
+from msgspec import Struct, field
 
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.kinds import GoType, Kind
@@ -28,16 +29,14 @@ class NoValue(Enum):
 NO_VALUE = NoValue.NO_VALUE
 
 
-@dataclass(frozen=True, slots=True)
-class Typed:
+class Typed(Struct, frozen=True):
     """A scalar of any type but the five that Python has."""
 
     type: GoType
     value: bool | int | float | complex | str
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Sequenced:
+class Sequenced(Struct, frozen=True, eq=False):
     """A slice. `spare` is what lies between the slice's length and its capacity."""
 
     type: GoType
@@ -46,8 +45,7 @@ class Sequenced:
     spare: Sequence[Value] = ()
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Mapped:
+class Mapped(Struct, frozen=True, eq=False):
     """A map; keys of Python for the five types that it has, `Typed` for others."""
 
     type: GoType
@@ -55,24 +53,21 @@ class Mapped:
     nil: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Struct:
+class GoStruct(Struct, frozen=True):
     """A struct; `values` in the order of its type's fields."""
 
     type: GoType
     values: tuple[Value, ...]
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Pointer:
+class Pointer(Struct, frozen=True, eq=False):
     """A pointer, which is never nil."""
 
     type: GoType
     target: Value
 
 
-@dataclass(frozen=True, slots=True)
-class Boxed:
+class Boxed(Struct, frozen=True):
     """A value inside an `interface{}`: only while a chain of fields is walked, and for the elements
     of a range.
 
@@ -160,7 +155,7 @@ def zero(wanted: GoType) -> Value:
         case Kind.MAP:
             return Mapped(wanted, nil=True)
         case Kind.STRUCT:
-            return Struct(wanted, tuple(zero(of) for _, of in wanted.fields))
+            return GoStruct(wanted, tuple(zero(of) for _, of in wanted.fields))
         case Kind.INTERFACE:
             return None
         case Kind.VALUE:
@@ -196,7 +191,7 @@ def same(left: Value, right: Value) -> bool:
         return is_nothing(left) and is_nothing(right)
     if type_of(left) != type_of(right):
         return False
-    if isinstance(left, Struct):
+    if isinstance(left, GoStruct):
         return all(same(a, b) for a, b in zip(left.values, right.values, strict=True))
     return bool(left == right)
 

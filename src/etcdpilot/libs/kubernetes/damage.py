@@ -6,7 +6,10 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
+
+from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes.schema import known_kinds
@@ -28,8 +31,7 @@ IRREGULAR = {
 NO_OBJECT = "it is not an object in protobuf, JSON or CBOR, and it is not encrypted"
 
 
-@dataclass(frozen=True, slots=True)
-class DamagedObject:
+class DamagedObject(Struct, frozen=True):
     """`kv` is without its value."""
 
     kv: KeyValue

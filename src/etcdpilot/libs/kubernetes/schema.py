@@ -3,14 +3,14 @@
 import functools
 import re
 
+from msgspec import Struct
+
 from etcdpilot.libs.kubernetes.tables import KINDS, TYPES
-from etcdpilot.libs.values import dataclass
 
 OBJECT_META = "meta.ObjectMeta"
 
 
-@dataclass(frozen=True, slots=True)
-class FieldRule:
+class FieldRule(Struct, frozen=True):
     """`kind` is a word (`string`, `int`, `time` …) or a type; `shape` is "one", "list" or "map"."""
 
     number: int

@@ -2,7 +2,7 @@
 
 import base64
 import binascii
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.kubernetes.stored import KubernetesObject
 

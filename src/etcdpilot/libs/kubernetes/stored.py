@@ -11,9 +11,10 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
 from etcdpilot.libs.kubernetes.wire import Malformed, by_number, texts
-from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.libs.kubernetes.decode import Document
@@ -22,8 +23,7 @@ MAGIC = b"k8s\x00"
 ENCRYPTED = b"k8s:enc:"
 
 
-@dataclass(frozen=True, slots=True)
-class KubernetesObject:
+class KubernetesObject(Struct, frozen=True):
     """`body` is the object as JSON, or None with `note` saying why it cannot be shown; `whole` is
     False if some fields are shown by number. `stored_as` is "protobuf", "json", "cbor" or
     "encrypted".

@@ -5,7 +5,8 @@ import base64
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.libs.varint import read_varint, signed
 
 VARINT, BYTES = 0, 2
@@ -17,8 +18,7 @@ class Malformed(ValueError):
     """The bytes are not a protobuf message."""
 
 
-@dataclass(frozen=True, slots=True)
-class Field:
+class Field(Struct, frozen=True):
     """One encoded field. Numbers are unsigned integers, everything else is bytes."""
 
     number: int

@@ -2,12 +2,12 @@
 
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot.libs.salvage.results import Unsalvageable
-from etcdpilot.libs.values import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class DataPlaces:
+class DataPlaces(Struct, frozen=True):
     """Where they should be: a path that does not exist is damage. Without `wal`, none is
     expected."""
 

@@ -2,8 +2,9 @@
 
 from enum import Enum
 
+from msgspec import Struct
+
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.libs.values import dataclass
 
 
 class Unsalvageable(Exception):
@@ -24,8 +25,7 @@ class DamageKind(Enum):
     WAL = "wal"
 
 
-@dataclass(frozen=True, slots=True)
-class DataDamage:
+class DataDamage(Struct, frozen=True):
     """`text` follows the name of the file. `is_repaired`: nothing is lost by it."""
 
     kind: DamageKind
@@ -34,8 +34,7 @@ class DataDamage:
     is_repaired: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class LostRevisions:
+class LostRevisions(Struct, frozen=True):
     """Changes of these revisions are missing. `last` is None if it is unknown how many followed.
 
     `is_compacted`: they were older than the last compaction. So keys that were last written in them
@@ -47,8 +46,7 @@ class LostRevisions:
     is_compacted: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class WalExtent:
+class WalExtent(Struct, frozen=True):
     """Not `is_end_certain` if entries may have followed the last one."""
 
     first_index: int
@@ -58,8 +56,7 @@ class WalExtent:
     is_end_certain: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Salvage:
+class Salvage(Struct, frozen=True):
     """A key is certain if it has the newest value that the input ever had. Indexes and IDs are 0
     where they are unknown."""
 

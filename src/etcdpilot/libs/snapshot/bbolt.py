@@ -18,10 +18,11 @@ import struct
 import sys
 from array import array
 from collections.abc import Iterator
-from dataclasses import dataclass
 from itertools import accumulate, chain, takewhile
 from operator import add
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.libs.snapshot.arrival import Arrival
 
@@ -50,8 +51,7 @@ class TooShort(Corrupt):
     """The file has fewer pages than its newest state needs."""
 
 
-@dataclass(frozen=True, slots=True)
-class Meta:
+class Meta(Struct, frozen=True):
     """The state that a meta page describes."""
 
     page_size: int
@@ -134,8 +134,7 @@ class Leaf:
         return self.data[start : start + key_size]
 
 
-@dataclass(frozen=True, slots=True)
-class Bucket:
+class Bucket(Struct, frozen=True):
     """A named table: its root page, or its inline page."""
 
     name: bytes

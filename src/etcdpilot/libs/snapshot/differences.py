@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
 
 from etcdpilot.libs.snapshot.table_values import Tables
 
@@ -17,8 +18,7 @@ class ChangeKind(Enum):
     REWRITTEN = "rewritten"  # put again with what it held
 
 
-@dataclass(frozen=True, slots=True)
-class KeyState:
+class KeyState(Struct, frozen=True):
     """A key in one snapshot; `size` is the bytes of its value."""
 
     mod_revision: int
@@ -26,8 +26,7 @@ class KeyState:
     lease: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class KeyChange:
+class KeyChange(Struct, frozen=True):
     """One key that differs."""
 
     kind: ChangeKind
@@ -36,8 +35,7 @@ class KeyChange:
     after: KeyState | None
 
 
-@dataclass(frozen=True, slots=True)
-class TableDifference:
+class TableDifference(Struct, frozen=True):
     """Differences other than keys, as words: `member m3`, `user bob`; both in order."""
 
     only_before: tuple[str, ...]

@@ -2,7 +2,8 @@
 them."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Bucket, Corrupt
@@ -25,8 +26,7 @@ class OutOfRange(ValueError):
     """The snapshot does not contain this revision: it was compacted, or is newer."""
 
 
-@dataclass(frozen=True, slots=True)
-class Revisions:
+class Revisions(Struct, frozen=True):
     """The revisions that a snapshot contains. -1 if there never was a compaction."""
 
     current: int  # etcd goes on counting from here

@@ -5,14 +5,13 @@ from __future__ import annotations
 import re
 from datetime import datetime, timedelta
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 SKEW = timedelta(seconds=2)  # between the clocks of a recorder and a restore
 LABEL = re.compile(r"\.([0-9a-f-]+)_(\d+)_(\d+)_([0-9a-f]*)_([0-9a-f]*)_?([0-9a-f-]*)\.state$")
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineEnd:
+class TimelineEnd(Struct, frozen=True):
     """A restore has left this timeline, of which the stores had everything up to `revision`.
 
     `may_run`: the restore has not seen the old hosts, and nobody has said that they are gone.
@@ -31,8 +30,7 @@ class TimelineEnd:
         return revision > self.revision and (self.partly_seen or at > self.at + SKEW)
 
 
-@dataclass(frozen=True, slots=True)
-class StateLabel:
+class StateLabel(Struct, frozen=True):
     """Names a version of the state without a secret, in a manifest and in the name of its copy."""
 
     timeline: str

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from functools import cache
 from hashlib import sha256
 

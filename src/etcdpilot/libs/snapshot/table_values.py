@@ -3,7 +3,7 @@ was applied."""
 
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
 class AlarmKind(Enum):
@@ -14,8 +14,7 @@ class AlarmKind(Enum):
     CORRUPT = 2
 
 
-@dataclass(frozen=True, slots=True)
-class StoredMember:
+class StoredMember(Struct, frozen=True):
     """A member in the database. Client URLs may be missing: 3.5.1 does not write them."""
 
     id: int
@@ -25,8 +24,7 @@ class StoredMember:
     is_learner: bool
 
 
-@dataclass(frozen=True, slots=True)
-class StoredAlarm:
+class StoredAlarm(Struct, frozen=True):
     """A raised alarm. It is still there after a restore, although its member is not: see
     `ghost_alarms`."""
 
@@ -34,8 +32,7 @@ class StoredAlarm:
     kind: AlarmKind | int  # a number where we know no word
 
 
-@dataclass(frozen=True, slots=True)
-class StoredLease:
+class StoredLease(Struct, frozen=True):
     """A lease; times in seconds, `remaining` 0 when etcd wrote none down."""
 
     id: int
@@ -43,16 +40,14 @@ class StoredLease:
     remaining: int
 
 
-@dataclass(frozen=True, slots=True)
-class StoredUser:
+class StoredUser(Struct, frozen=True):
     """A user of etcd's own auth; its password hash is not read."""
 
     name: str
     roles: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class StoredPermission:
+class StoredPermission(Struct, frozen=True):
     """What a role may do; an empty `range_end` is the one key."""
 
     kind: str  # read, write, readwrite
@@ -60,16 +55,14 @@ class StoredPermission:
     range_end: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class StoredRole:
+class StoredRole(Struct, frozen=True):
     """A role of etcd's own auth."""
 
     name: str
     permissions: tuple[StoredPermission, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class AppliedProgress:
+class AppliedProgress(Struct, frozen=True):
     """How far the log was applied, and what wrote the database. 0 or empty if unknown."""
 
     consistent_index: int = 0
@@ -78,8 +71,7 @@ class AppliedProgress:
     cluster_version: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Tables:
+class Tables(Struct, frozen=True):
     """Everything in a snapshot but its keys."""
 
     members: tuple[StoredMember, ...]

@@ -7,16 +7,16 @@ does. A copied `member/snap/db` has none.
 
 import hashlib
 import os
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 DIGEST = 32
 # After each chunk, the hash waits for Python's lock if another thread reads the pages.
 LARGEST_CHUNK, FEWEST_CHUNKS = 8 << 20, 16
 
 
-@dataclass(frozen=True, slots=True)
-class Trailer:
+class Trailer(Struct, frozen=True):
     """The checksum at the end of a file, and the right one. Digests are raw bytes."""
 
     size: int  # of the file, the trailer included

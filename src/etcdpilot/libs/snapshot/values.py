@@ -7,21 +7,22 @@ written last, so a snapshot without one is incomplete and not a backup."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, field, replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from enum import Enum
 from typing import Any
 
+from msgspec import Struct, field
+from msgspec.structs import asdict
+
 from etcdpilot.libs.snapshot.origins import StateLabel, TimelineEnd
-from etcdpilot.libs.values import dataclass
 
 MANIFEST_FORMAT = 1
 ENCRYPTED_FORMAT = 2  # earlier releases must not take such a backup for a plain one
 SEALED = ".zst.age"
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot:
+class Snapshot(Struct, frozen=True):
     """Facts about a snapshot file; `hash`, `revision`, `total_size` are those of `snapshot
     status`."""
 
@@ -47,8 +48,7 @@ class Snapshot:
         return f"{self.hash:x}"
 
 
-@dataclass(frozen=True, slots=True)
-class KeysHash:
+class KeysHash(Struct, frozen=True):
     """The server's hash of keys (`endpoint hashkv`): two can be compared only for the same revision
     and compaction."""
 
@@ -60,8 +60,7 @@ class KeysHash:
         return (self.revision, self.compact_revision) == (other.revision, other.compact_revision)
 
 
-@dataclass(frozen=True, slots=True)
-class V2Copy:
+class V2Copy(Struct, frozen=True):
     """The export of the v2 store that is kept beside a snapshot, which has none of its keys.
 
     `has_hidden`: with the keys that begin with `_`. `is_current`: its member had a quorum.
@@ -74,7 +73,7 @@ class V2Copy:
     is_current: bool
 
     def to_json(self) -> dict[str, Any]:
-        return {name: getattr(self, name) for name in self.__match_args__}
+        return asdict(self)
 
     @classmethod
     def from_json(cls, fields: Any) -> V2Copy:
@@ -82,8 +81,7 @@ class V2Copy:
         return cls(_whole(fields["keys"]), _whole(fields["size"]), _text(fields["sha256"]), *flags)
 
 
-@dataclass(frozen=True, slots=True)
-class Encryption:
+class Encryption(Struct, frozen=True):
     """The stored file of a backup that was compressed with zstd, and then encrypted with age."""
 
     size: int
@@ -102,8 +100,7 @@ class Encryption:
         return cls(_whole(fields["size"]), _text(fields["sha256"]), recipients)
 
 
-@dataclass(frozen=True, slots=True)
-class Signature:
+class Signature(Struct, frozen=True):
     """`key`: the public key of the signer. It proves nothing unless the reader knows that key."""
 
     key: str
@@ -114,8 +111,7 @@ V2_ENDING = ".v2.jsonl"
 UNUSED = (("change_log", None),)  # in every manifest
 
 
-@dataclass(frozen=True, slots=True)
-class Manifest:
+class Manifest(Struct, frozen=True):
     """The file that describes a snapshot. Unknown fields of a later format are kept, never
     dropped."""
 
@@ -298,8 +294,7 @@ class FaultKind(Enum):
     NOT_AUTHENTIC = "not authentic"  # its signature is missing, wrong, or of an unknown key
 
 
-@dataclass(frozen=True, slots=True)
-class Fault:
+class Fault(Struct, frozen=True):
     """One thing wrong with a file, as a sentence."""
 
     kind: FaultKind
@@ -309,8 +304,7 @@ class Fault:
         return f"{self.kind.value}: {self.what}"
 
 
-@dataclass(frozen=True, slots=True)
-class Expected:
+class Expected(Struct, frozen=True):
     """What a file is compared with; a field of None is not compared."""
 
     cluster_id: int | None = None
@@ -328,8 +322,7 @@ class KeysCompared(Enum):
     SAMPLE = "sample"
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(Struct, frozen=True):
     """Whether a file is a good snapshot, and everything that is wrong with it; `snapshot` is None
     if it could not be read."""
 
@@ -362,8 +355,7 @@ class Verdict:
         return all(fault.kind in wanted for fault in self.faults)
 
 
-@dataclass(frozen=True, slots=True)
-class RetentionPolicy:
+class RetentionPolicy(Struct, frozen=True):
     """How many backups to keep: the newest `last`, and the newest of each of so many hours, days,
     weeks and months."""
 

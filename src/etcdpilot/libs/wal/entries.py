@@ -15,7 +15,8 @@ from itertools import groupby, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.libs.wal.frames import (
     CHECKSUM,
     ENTRY,
@@ -46,8 +47,7 @@ class RaftEntry(NamedTuple):
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class WalFault:
+class WalFault(Struct, frozen=True):
     """`text` follows the name of the file."""
 
     file: str

@@ -1,11 +1,12 @@
 """What a code in a message means."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+from msgspec.structs import force_setattr
+
 from etcdpilot.model.advice import Act, Advice, instruct, with_commands
 
 
-@dataclass(frozen=True, slots=True)
-class Explanation:
+class Explanation(Struct, frozen=True):
     """`title` is one short sentence without a full stop; the other texts are whole sentences.
     In `todo`, `etcdpilot …` in backticks is a `Command`, as in the catalogue of messages."""
 
@@ -18,4 +19,4 @@ class Explanation:
 
     def __post_init__(self) -> None:
         if isinstance(self.todo, str):
-            object.__setattr__(self, "todo", with_commands(instruct(self.todo, *self.does)))
+            force_setattr(self, "todo", with_commands(instruct(self.todo, *self.does)))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Iterator
+from dataclasses import dataclass
 from enum import Enum
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.values import dataclass
 
 
 @dataclass(frozen=True, slots=True)

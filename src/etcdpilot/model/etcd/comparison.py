@@ -7,7 +7,8 @@ from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import HashOfKeys, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown, known_values
@@ -36,8 +37,7 @@ class Effort(Enum):
     COMPLETE = "complete"
 
 
-@dataclass(frozen=True, slots=True)
-class HashOfPresentKeys:
+class HashOfPresentKeys(Struct, frozen=True):
     """CRC-32C that etcdpilot has computed from the keys that a member returned, with their values,
     revisions and leases. It leaves out old revisions. `revision`: that of the last page."""
 
@@ -45,8 +45,7 @@ class HashOfPresentKeys:
     revision: int
 
 
-@dataclass(frozen=True, slots=True)
-class HashOfTables:
+class HashOfTables(Struct, frozen=True):
     """In place of a hash of keys if those are equal at `revision`, but the members differ in users,
     roles or leases. It covers only these `entries`, such as `user alice`."""
 
@@ -55,8 +54,7 @@ class HashOfTables:
     entries: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class LastRevision:
+class LastRevision(Struct, frozen=True):
     """In place of a hash if a member lacks writes. `reached`: how far this one has got towards
     `revision`, which another member had before this one answered a linearizable read."""
 
@@ -67,8 +65,7 @@ class LastRevision:
 Processes = frozenset[tuple[int, float]]  # the ID of each member, and when its process started
 
 
-@dataclass(frozen=True, slots=True)
-class MatchingKeys:
+class MatchingKeys(Struct, frozen=True):
     """Records that all members that answered had the same keys, with this digest."""
 
     digest: HashOfPresentKeys
@@ -81,8 +78,7 @@ Digest = Hash | LastRevision
 Digests = dict[str, Known[Digest] | Unknown]
 
 
-@dataclass(frozen=True, slots=True)
-class DataDiffers:
+class DataDiffers(Struct, frozen=True):
     """`outliers`: the members that differ from the majority; empty if there is no majority."""
 
     revision: int
@@ -118,8 +114,7 @@ class DataDiffers:
         return f"{listed(self.outliers)} {verb} from the others"
 
 
-@dataclass(frozen=True, slots=True)
-class WritesAreMissing:
+class WritesAreMissing(Struct, frozen=True):
     """`outliers`: the members that lack them; empty unless most members have them. Otherwise
     replacing the minority could lose the only copy."""
 

@@ -14,7 +14,8 @@ from __future__ import annotations
 
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.etcd.versions import Version
 
 LONGEST_ELECTION = 50_000  # milliseconds; etcd does not start with more
@@ -43,8 +44,7 @@ class OptionKind(Enum):
     TEXT = "a text"
 
 
-@dataclass(frozen=True, slots=True)
-class Option:
+class Option(Struct, frozen=True):
     """One option, without its dashes.
 
     `since`: the first release that has it, in each line that got it late: "3.4.20 3.5.5" is not in

@@ -8,15 +8,15 @@ Upgrades to a bad release are refused. Releases that are newer than this table m
 
 from __future__ import annotations
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 Line = tuple[int, int]
 NEVER = 10_000  # as `fixed`: the line ended with this bug
 
 
-@dataclass(frozen=True, slots=True)
-class Flaw:
+class Flaw(Struct, frozen=True):
     """A bug in the releases of one line, from patch `since` to the one before `fixed`."""
 
     line: Line

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 # For the changes after the highest known revision, which cannot be counted.
 BUMP = 1_000_000_000
@@ -21,8 +21,7 @@ REVISIONS_PER_SECOND, EPOCH = 100_000, datetime(2025, 1, 1, tzinfo=UTC)
 UNSEEN_BUMP = 1000 * BUMP
 
 
-@dataclass(frozen=True, slots=True)
-class RevisionFloor:
+class RevisionFloor(Struct, frozen=True):
     """What is known of the revisions that clients can have seen.
 
     `unrecorded_restores`: those of earlier releases of etcdpilot. Each has added up to BUMP.

@@ -4,7 +4,7 @@
 from collections.abc import Mapping
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 MIB = 2**20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
@@ -48,8 +48,7 @@ class Compaction(Enum):
     ALL_HISTORY = 0  # needs consent, because it cancels watches
 
 
-@dataclass(frozen=True, slots=True)
-class SpaceForecast:
+class SpaceForecast(Struct, frozen=True):
     """Says how many bytes each compaction would leave on the fullest member."""
 
     quota: int

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.etcd.versions import Version
 
 ENABLE_V2 = "enable-v2"
@@ -29,8 +30,7 @@ class V2Store(Enum):
     OFF = "off"
 
 
-@dataclass(frozen=True, slots=True)
-class V2Node:
+class V2Node(Struct, frozen=True):
     """A key, or without a `value` a directory. `ttl`: its own remaining seconds; 0 if it does not
     expire. `index`: of its last change."""
 
@@ -40,8 +40,7 @@ class V2Node:
     index: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class V2Logins:
+class V2Logins(Struct, frozen=True):
     """The users and roles of the v2 API, which are not those of v3. etcd shows no passwords.
 
     `users`: each with its roles. `roles`: each with the keys that it may read, and may write.
@@ -52,8 +51,7 @@ class V2Logins:
     roles: tuple[tuple[str, tuple[str, ...], tuple[str, ...]], ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class V2Content:
+class V2Content(Struct, frozen=True):
     """The v2 store as `member` showed it, with the nodes in the order of their keys.
 
     `logins`: None if they could not be read. `has_hidden`: whether keys that begin with `_` were

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import re
 from functools import total_ordering
-
-from etcdpilot.libs.values import dataclass
+from typing import Final
 
 PATTERN = re.compile(r"v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})(?:[-+~].*)?")
 
 
 @total_ordering
-@dataclass(frozen=True, slots=True)
 class Version:
-    """A release of etcd, such as 3.5.30."""
+    """A release of etcd, such as 3.5.30. It is no dataclass, so that JSON gets it as a text."""
 
-    major: int
-    minor: int
-    patch: int
+    __slots__ = ("major", "minor", "patch")
+
+    def __init__(self, major: int, minor: int, patch: int) -> None:
+        self.major: Final = major
+        self.minor: Final = minor
+        self.patch: Final = patch
 
     @classmethod
     def parse(cls, text: str) -> Version:
@@ -32,8 +33,17 @@ class Version:
         """The minor release it belongs to: (3, 5)."""
         return self.major, self.minor
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Version) and (self.line, self.patch) == (other.line, other.patch)
+
     def __lt__(self, other: Version) -> bool:
-        return (self.major, self.minor, self.patch) < (other.major, other.minor, other.patch)
+        return (self.line, self.patch) < (other.line, other.patch)
+
+    def __hash__(self) -> int:
+        return hash((self.major, self.minor, self.patch))
+
+    def __repr__(self) -> str:
+        return f"Version(major={self.major}, minor={self.minor}, patch={self.patch})"
 
     def __str__(self) -> str:
         return f"{self.major}.{self.minor}.{self.patch}"

@@ -8,9 +8,10 @@ stays. Keys that could not be read are no agreement.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field, replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import KEYS_UNREAD
 from etcdpilot.model.etcd.comparison import ALONE, Difference, Digests, differences
@@ -24,8 +25,7 @@ SILENT = Unknown("it does not answer this machine")
 NOT_READ = Unknown("its keys were not read")
 
 
-@dataclass(frozen=True, slots=True)
-class ComparedVoters:
+class ComparedVoters(Struct, frozen=True):
     """Holds the digests of the voters' keys, from one complete comparison.
 
     `outvoted`: a majority contradicts these voters, and the user has chosen its data.
@@ -41,8 +41,7 @@ class ComparedVoters:
         return replace(self, digests=kept)
 
 
-@dataclass(frozen=True, slots=True)
-class Voters:
+class Voters(Struct, frozen=True):
     """Describes the voters that a new member joins.
 
     `leader` is empty if it leaves before that, so that any of the others may be copied. `learner`

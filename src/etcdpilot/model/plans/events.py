@@ -1,27 +1,25 @@
 """Events while a plan is carried out, for the terminal, the journal and `-o json`."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import Step
 
 
-@dataclass(frozen=True, slots=True)
-class Planned:
+class Planned(Struct, frozen=True):
     """Sent once, before anything is done: how many steps will follow."""
 
     steps: int
 
 
-@dataclass(frozen=True, slots=True)
-class Started:
+class Started(Struct, frozen=True):
     """A step begins."""
 
     number: int
     step: Step
 
 
-@dataclass(frozen=True, slots=True)
-class Waiting:
+class Waiting(Struct, frozen=True):
     """A step waits, and for what."""
 
     number: int
@@ -29,8 +27,7 @@ class Waiting:
     on: str
 
 
-@dataclass(frozen=True, slots=True)
-class Done:
+class Done(Struct, frozen=True):
     """A step has ended, after this many seconds."""
 
     number: int
@@ -39,8 +36,7 @@ class Done:
     problem: str = ""  # it was carried out and the plan goes on, but it has not had its effect
 
 
-@dataclass(frozen=True, slots=True)
-class Failed:
+class Failed(Struct, frozen=True):
     """A step has failed, and the plan stops."""
 
     number: int
@@ -49,8 +45,7 @@ class Failed:
     needs_new_plan: bool = False  # the step has found that the cluster has changed
 
 
-@dataclass(frozen=True, slots=True)
-class PlanBecameStale:
+class PlanBecameStale(Struct, frozen=True):
     """The cluster is not as the step expects, so a new plan is needed."""
 
     number: int

@@ -15,16 +15,16 @@ The invariants:
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.consumer_restarts import HeldPatroni
 from etcdpilot.model.state.patroni import PatroniCluster, PatroniKeys, PatroniNode, UnreadHost
 
 
-@dataclass(frozen=True, slots=True)
-class Stops:
+class Stops(Struct, frozen=True):
     """Says where Patroni stops before etcd's data is replaced, and where PostgreSQL does too."""
 
     patroni: tuple[PatroniNode, ...] = ()

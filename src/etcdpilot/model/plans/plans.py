@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import REFUSAL_PREFIX
 from etcdpilot.model.errors import Refused
@@ -25,8 +26,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.losses import LossReport
 
 
-@dataclass(frozen=True, slots=True)
-class PlanningInput:
+class PlanningInput(Struct, frozen=True):
     """The cluster file, what was observed, what was recorded between runs, and the time.
 
     `files` are those that each member has once the cluster has formed. They are rendered once,
@@ -62,8 +62,7 @@ class PlanningInput:
         return isinstance(self.observed.etcd.members, Known) and not markers
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedStep:
+class PlannedStep(Struct, frozen=True):
     """A step, the membership that it expects, and the one afterwards."""
 
     step: Step
@@ -105,8 +104,7 @@ class Refusal:
         return error.with_facts(**self.facts)
 
 
-@dataclass(frozen=True, slots=True)
-class FileChange:
+class FileChange(Struct, frozen=True):
     """How a plan changes one file, for the user to read.
 
     `what` is `new`, `changed`, or a reason. Text files have a `diff`, without secrets.
@@ -118,8 +116,7 @@ class FileChange:
     diff: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class RetentionCut:
+class RetentionCut(Struct, frozen=True):
     """Says how a plan narrows the retention, and what pruning then deletes from the stores."""
 
     settings: tuple[str, ...]  # each with its old and its new value

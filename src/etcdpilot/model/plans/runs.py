@@ -5,7 +5,8 @@ It contains no secrets: steps are sentences, and files are only named.
 
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlannedStep
@@ -13,8 +14,7 @@ from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 
 
-@dataclass(frozen=True, slots=True)
-class OutlinedStep:
+class OutlinedStep(Struct, frozen=True):
     """A step in words, and the quorum while it is under way and afterwards."""
 
     title: str
@@ -26,8 +26,7 @@ class OutlinedStep:
     hosts: tuple[str, ...] = ()  # members whose hosts it changes
 
 
-@dataclass(frozen=True, slots=True)
-class PlanOutline:
+class PlanOutline(Struct, frozen=True):
     """A plan in words. `files` are the names of files that change, with the member and how."""
 
     cluster: str
@@ -85,8 +84,7 @@ def states_of(membership: Membership) -> tuple[tuple[str, str], ...]:
     return tuple((name, state.value) for name, state in membership.states)
 
 
-@dataclass(frozen=True, slots=True)
-class StepProgress:
+class StepProgress(Struct, frozen=True):
     """How far a step is. `state` is started, done, failed or stale."""
 
     state: str
@@ -95,8 +93,7 @@ class StepProgress:
     seconds: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedPlan:
+class RecordedPlan(Struct, frozen=True):
     """A plan that was carried out, and what became of its steps, in their order. A run has several
     plans if the cluster changed meanwhile."""
 
@@ -105,8 +102,7 @@ class RecordedPlan:
     stopped: tuple[tuple[str, ...], ...] = ()  # for each step, see `out_of_service`
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedRun:
+class RecordedRun(Struct, frozen=True):
     """One run of a command that changes a cluster. `running`: its process still works on it."""
 
     id: str

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import fields, replace
+from copy import replace
 from typing import Any
 
 from etcdpilot.model.advice import mention
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.plans.plans import Plan, PlannedStep, RetentionCut
+from etcdpilot.model.plans.stored_plan import plan_from_json, plan_to_json
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.model.steps.steps import KeepCopy, Step, with_each_file
@@ -36,11 +37,9 @@ def plan_to_document(
     document: dict[str, Any] = {
         "format": FORMAT,
         "version": VERSION,
-        "plan": encode(without_secrets(plan)),
+        "plan": plan_to_json(without_secrets(plan)),
     }
-    for stored, refusal in zip(document["plan"]["refusals"], plan.refusals, strict=True):
-        stored["invariant"] = refusal.invariant
-    more = {"change": encode(change) if change else None, "files": files}
+    more = {"change": to_json(change) if change else None, "files": files}
     return document | {name: value for name, value in more.items() if value}
 
 
@@ -58,7 +57,7 @@ def change_in(document: dict[str, Any]) -> AutomaticChange | None:
     Raises ValueError if it cannot be read.
     """
     stored = document.get("change")
-    return None if stored is None else decode(AutomaticChange, stored)
+    return None if stored is None else from_json(AutomaticChange, stored)
 
 
 def plan_from_document(document: object) -> Plan:
@@ -69,25 +68,7 @@ def plan_from_document(document: object) -> Plan:
         raise ValueError(
             f"it has version {document.get('version')!r}, but this etcdpilot reads version {VERSION}"
         )
-    plan: Plan = decode(Plan, with_codes(document.get("plan")))
-    return plan
-
-
-def with_codes(stored: Any) -> Any:
-    """Give a code to each refusal of a stored plan. It is stored with an `invariant` too."""
-
-    def with_code(refusal: Any) -> Any:
-        """Give a stored refusal a `code` in place of its `invariant`, unless it has one."""
-        if not isinstance(refusal, dict):
-            return refusal
-        others = dict(refusal)
-        invariant = others.pop("invariant", "")
-        return {"code": invariant or "TOOL-003"} | others
-
-    match stored:
-        case {"refusals": list(refusals)}:
-            return stored | {"refusals": [with_code(each) for each in refusals]}
-    return stored
+    return plan_from_json(document.get("plan"))
 
 
 def without_secrets(plan: Plan) -> Plan:
@@ -180,5 +161,4 @@ def with_stated_lifetime(file: FileSpec) -> FileSpec:
 
 def without_reason(step: Step) -> tuple[object, ...]:
     """Return a step's type and fields for a comparison, without the wording of its reason."""
-    names = (each.name for each in fields(step) if each.compare)
-    return (type(step), *(getattr(step, name) for name in names if name != "because"))
+    return (type(step), *(value for name, value in step.compared.items() if name != "because"))

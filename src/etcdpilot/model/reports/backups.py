@@ -3,7 +3,8 @@
 from datetime import timedelta
 from enum import Enum, auto
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
@@ -18,8 +19,7 @@ FORK_ADVICE = Remedy(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class MissingSchedule:
+class MissingSchedule(Struct, frozen=True):
     """A schedule of the cluster file that is not installed. `command` installs it."""
 
     what: str
@@ -38,16 +38,14 @@ class HashResult(Enum):
     UNREAD = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class HashCheck:
+class HashCheck(Struct, frozen=True):
     """How the stored file of a backup compares with its manifest, or `why` it was not read."""
 
     result: HashResult
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Backups:
+class Backups(Struct, frozen=True):
     """The newest verified backup, and the schedule."""
 
     newest: LastBackup | None

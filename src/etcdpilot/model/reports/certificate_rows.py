@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.code_names import CA_EXPIRY, CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
@@ -38,8 +39,7 @@ def is_blocking(finding: Finding) -> bool:
     return is_of_expiry(finding) and finding.stops
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateRow:
+class CertificateRow(Struct, frozen=True):
     """One certificate. None: unknown, or not applicable."""
 
     place: str  # CONTROLLER, ISSUED, or a member's name
@@ -73,8 +73,7 @@ class CertificateRow:
         return any(finding.severity is not Severity.INFO for finding in self.findings)
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateReport:
+class CertificateReport(Struct, frozen=True):
     """`unseen`: hosts, files and ports that could not be checked."""
 
     cluster: str

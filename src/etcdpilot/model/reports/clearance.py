@@ -2,7 +2,8 @@
 
 from collections.abc import Iterable
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.lost_writes import Loss
@@ -11,8 +12,7 @@ from etcdpilot.model.reports.copies import DataCopy, consent_covers
 from etcdpilot.model.steps.step_facts import DataEffect
 
 
-@dataclass(frozen=True, slots=True)
-class PlannedLoss:
+class PlannedLoss(Struct, frozen=True):
     """Holds what a change is known to give up."""
 
     is_chosen: bool = True  # False: the histories are separate, and nobody has named one
@@ -25,8 +25,7 @@ class PlannedLoss:
         return tuple(map(str, self.writes))
 
 
-@dataclass(frozen=True, slots=True)
-class Clearance:
+class Clearance(Struct, frozen=True):
     """Tells the gate what a command may give up as a whole, and what its planner has found.
 
     Without one, the gate refuses a plan that ends a cluster, replaces its data, or drops a part of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.v2_api import V2Store
@@ -26,8 +26,7 @@ class GatewayState(Enum):
     ONLY_GRPC = "only-grpc"  # this port does not speak HTTP/1.1
 
 
-@dataclass(frozen=True, slots=True)
-class GatewayAnswer:
+class GatewayAnswer(Struct, frozen=True):
     """`auth_enabled` is None if the answer does not show it. `said`: the error of a broken one.
     `at_tls`: it has reached the port of its member, and fails in the handshake or after it."""
 
@@ -38,8 +37,7 @@ class GatewayAnswer:
     at_tls: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class HttpApis:
+class HttpApis(Struct, frozen=True):
     """The ways to a member's keys besides gRPC."""
 
     gateway: Known[GatewayAnswer] | Unknown
@@ -60,8 +58,7 @@ class Obstacle(Enum):
     PROXIED = "the proxy variables of this shell send other clients to a proxy"
 
 
-@dataclass(frozen=True, slots=True)
-class PeerPorts:
+class PeerPorts(Struct, frozen=True):
     """Tried only if the member may have moved. True: the port accepts connections. False: it
     refuses them. None: nothing comes back."""
 
@@ -69,16 +66,14 @@ class PeerPorts:
     other: bool | None
 
 
-@dataclass(frozen=True, slots=True)
-class Addresses:
+class Addresses(Struct, frozen=True):
     """The URLs in the member list, other than the one at which the member was asked."""
 
     blocked: tuple[tuple[str, Obstacle], ...] = ()  # client URLs
     peer_ports: PeerPorts | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class ClientAdmission:
+class ClientAdmission(Struct, frozen=True):
     """Who is let in. `without_certificate`: members that answer over https although the client
     shows none."""
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 if TYPE_CHECKING:
     from etcdpilot.libs.prefixes import PrefixSize
 
 
-@dataclass(frozen=True, slots=True)
-class Undecodable:
+class Undecodable(Struct, frozen=True):
     """A key whose value the API server of Kubernetes cannot decode. `good_revision`: the last one
     at which it could, or 0 if etcd does not have one."""
 
@@ -22,8 +21,7 @@ class Undecodable:
     good_revision: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class LeaseCount:
+class LeaseCount(Struct, frozen=True):
     """`ttls`: the seconds for which a sample of those without a key was granted."""
 
     total: int
@@ -31,8 +29,7 @@ class LeaseCount:
     ttls: tuple[int, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Contents:
+class Contents(Struct, frozen=True):
     """The bytes of `prefixes` estimate the space in the database. Their history is that of the
     present keys: a scan does not see deleted ones."""
 

@@ -6,13 +6,14 @@ Every command that starts, fills or gives up a copy, or builds a cluster from on
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from copy import replace
 from datetime import datetime
 from enum import Enum
 from typing import TYPE_CHECKING
 
+from msgspec import Struct, field
+
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -40,8 +41,7 @@ class CopyKind(Enum):
         return self in (CopyKind.MEMBER, CopyKind.RETURNED)
 
 
-@dataclass(frozen=True, slots=True)
-class DataCopy:
+class DataCopy(Struct, frozen=True):
     """Describes any copy of the data, as far as it was read. None and "" mean not known.
 
     A listing gives its name, time and size. A manifest, a member's answer or the head of a database

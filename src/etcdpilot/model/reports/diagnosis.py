@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.printed_advice import whole_advice

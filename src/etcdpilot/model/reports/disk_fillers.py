@@ -1,6 +1,7 @@
 """Says what can be deleted from a disk that is short of space, and how."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.units import size
@@ -12,8 +13,7 @@ def pruning(copies: tuple[DataCopy, ...], prune: Command = PRUNE) -> Command:
     return prune.plus("--kept-copies {}", [each.name for each in copies])
 
 
-@dataclass(frozen=True, slots=True)
-class DiskFillers:
+class DiskFillers(Struct, frozen=True):
     """Holds the files of etcd on one disk that no member needs."""
 
     host: str = ""

@@ -6,10 +6,10 @@ one it starts, and crashes when that is full. A clean stop frees the spare segme
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 SEGMENT = 64_000_000
 NEW_WAL = 2 * SEGMENT
@@ -34,8 +34,7 @@ class DiskSpace:
     free: int = field(compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class DiskUse:
+class DiskUse(Struct, frozen=True):
     """Describes the disks of one member, and the bytes that its files take there."""
 
     data: DiskSpace
@@ -51,16 +50,14 @@ class DiskUse:
     leftovers: tuple[tuple[str, int], ...] = ()  # of interrupted transfers and defragmentations
 
 
-@dataclass(frozen=True, slots=True)
-class RoomDemand:
+class RoomDemand(Struct, frozen=True):
     member: str
     filling: Filling
     size: int | None  # of the new database; None if it is like the old one
     stops_cleanly: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Shortage:
+class Shortage(Struct, frozen=True):
     disk: DiskSpace
     needed: int
     members: tuple[str, ...]

@@ -5,10 +5,11 @@ Nothing in it is a value of a key, or a secret. Only `contents` and `starts` hav
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown
@@ -65,8 +66,7 @@ NO_OTHER_ADDRESSES = Addresses()
 UNKNOWN_ADMISSION = ClientAdmission()
 
 
-@dataclass(frozen=True, slots=True)
-class Histogram:
+class Histogram(Struct, frozen=True):
     """Counts how long operations took since the process started, as a Prometheus histogram does.
 
     Each bucket is an upper bound in seconds, and how many took no longer. The bounds rise. `total`
@@ -105,8 +105,7 @@ class Histogram:
         return Histogram(tuple(buckets), self.total - earlier.total)
 
 
-@dataclass(frozen=True, slots=True)
-class MemberMetrics:
+class MemberMetrics(Struct, frozen=True):
     """Holds the values of a member's /metrics page.
 
     Counters begin when the process starts. None means that this release does not report the value.
@@ -157,8 +156,7 @@ class MemberMetrics:
         return self.slow_watchers > 0 and max(self.slow_watchers, self.pending_events) >= BACKLOG
 
 
-@dataclass(frozen=True, slots=True)
-class Elections:
+class Elections(Struct, frozen=True):
     """Holds the leader elections that the members' logs show, with planned handovers apart."""
 
     times: tuple[str, ...] = ()  # as logged, of those that are not known as handovers
@@ -166,8 +164,7 @@ class Elections:
     is_certain: bool = False  # enough logs were read to know every handover
 
 
-@dataclass(frozen=True, slots=True)
-class MemberEvidence:
+class MemberEvidence(Struct, frozen=True):
     """Holds the answers of one member, or of a given endpoint that belongs to no member.
 
     `status` is what it says of itself, also without a quorum. `read` is whether it answered a
@@ -230,8 +227,7 @@ class MemberEvidence:
         return self.entry is not None and not self.entry.is_learner
 
 
-@dataclass(frozen=True, slots=True)
-class Inquiry:
+class Inquiry(Struct, frozen=True):
     """Holds the answers of all members, and the balancers or proxies through which some came."""
 
     members: tuple[MemberEvidence, ...]
@@ -258,8 +254,7 @@ class Inquiry:
         return not any(entrance.hides_members for entrance in self.entrances)
 
 
-@dataclass(frozen=True, slots=True)
-class Consumer:
+class Consumer(Struct, frozen=True):
     """Describes a program that uses the cluster, with the endpoints that its file names."""
 
     program: str  # kube-apiserver, Patroni
@@ -271,8 +266,7 @@ class Consumer:
     authorities: str = ""  # the path of the CAs with which it checks the members
 
 
-@dataclass(frozen=True, slots=True)
-class LivenessProbe:
+class LivenessProbe(Struct, frozen=True):
     """Names the HTTP path of etcd that a manifest gives the kubelet as its liveness probe."""
 
     where: str
@@ -280,8 +274,7 @@ class LivenessProbe:
     path: str
 
 
-@dataclass(frozen=True, slots=True)
-class HostEvidence:
+class HostEvidence(Struct, frozen=True):
     """Holds the observation of a member's host, or why there is none.
 
     If the member does not run, `cause` says in words what its log shows, and `todo` what to do
@@ -295,8 +288,7 @@ class HostEvidence:
     log: Command | None = None  # shows the log there
 
 
-@dataclass(frozen=True, slots=True)
-class EditedStart:
+class EditedStart(Struct, frozen=True):
     """Holds the files of a running member that differ from those of the cluster file."""
 
     member: str
@@ -305,8 +297,7 @@ class EditedStart:
     wanted_data: str
 
 
-@dataclass(frozen=True, slots=True)
-class DesiredState:
+class DesiredState(Struct, frozen=True):
     """Holds the result of comparing a cluster with its cluster file and its state directory."""
 
     plan: Plan  # what `apply` would do
@@ -334,8 +325,7 @@ class DesiredState:
     list_faults: tuple[tuple[str, str, ListFault], ...] = ()  # member, path of its revocation list
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterEvidence:
+class ClusterEvidence(Struct, frozen=True):
     """Holds everything that one diagnosis has observed. The rules read nothing else."""
 
     name: str

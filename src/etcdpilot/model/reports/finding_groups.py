@@ -3,9 +3,10 @@
 import re
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import field, replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.code_names import (
     AUTH_PREFIX,
     BACKUP_PREFIX,
@@ -29,8 +30,7 @@ ROUTINE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class FindingGroup:
+class FindingGroup(Struct, frozen=True):
     alike: list[Finding]  # of one rule, about different members
     consequences: list[Finding] = field(default_factory=list)
 

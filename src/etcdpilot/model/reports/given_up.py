@@ -1,7 +1,7 @@
 """Groups the data that a change replaces by its histories, so that each gets one way back."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.reports.copies import DataCopy, compare, may_have_forked, may_set_aside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation

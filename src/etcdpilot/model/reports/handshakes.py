@@ -2,7 +2,7 @@
 
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
 class HandshakeOutcome(Enum):
@@ -44,8 +44,7 @@ NOT_FOR_US = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Handshake:
+class Handshake(Struct, frozen=True):
     """One attempt. `chain`: the certificates of the listener in DER, the leaf first."""
 
     url: str

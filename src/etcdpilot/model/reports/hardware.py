@@ -7,7 +7,8 @@ disk, so the time that one takes counts more than the throughput.
 from collections.abc import Iterator
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import Machine
 
@@ -20,8 +21,7 @@ class Load(Enum):
     LARGE = "large"
 
 
-@dataclass(frozen=True, slots=True)
-class Recommendation:
+class Recommendation(Struct, frozen=True):
     """`sync` is the highest p99 of synced writes, in seconds."""
 
     cores: int

@@ -2,7 +2,8 @@
 
 from enum import StrEnum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 
 
@@ -15,8 +16,7 @@ class ProofOf(StrEnum):
     LOG_IN = "log in to the host"
 
 
-@dataclass(frozen=True, slots=True)
-class Proof:
+class Proof(Struct, frozen=True):
     """Holds the result of one health check, and why it failed.
 
     `where` is a member, or empty for the cluster. `checked` is False if the check does not hold
@@ -35,8 +35,7 @@ class Proof:
         return f"{self.what} from {self.where}" if self.where else self.what
 
 
-@dataclass(frozen=True, slots=True)
-class Health:
+class Health(Struct, frozen=True):
     """Holds the results of all health checks of a cluster."""
 
     proofs: tuple[Proof, ...]

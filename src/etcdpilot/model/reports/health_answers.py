@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from enum import StrEnum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.findings import Finding, HealthQuestion
 
 
@@ -21,8 +22,7 @@ class Overall(StrEnum):
     UNPROVEN = "unproven"  # nothing is known to be wrong, but a check has failed
 
 
-@dataclass(frozen=True, slots=True)
-class HealthAnswer:
+class HealthAnswer(Struct, frozen=True):
     """One answer. `reason` is a clause: the evidence for a yes, or why it was not checked."""
 
     reply: Reply
@@ -49,8 +49,7 @@ class HealthAnswer:
         return HealthAnswer(Reply.NOT_CHECKED, reason, is_in_doubt=True)
 
 
-@dataclass(frozen=True, slots=True)
-class HealthAnswers:
+class HealthAnswers(Struct, frozen=True):
     """An answer to each question. `has_errors` also counts findings that belong to none."""
 
     answers: dict[HealthQuestion, HealthAnswer]

@@ -4,7 +4,8 @@ import math
 from collections.abc import Sequence
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.state.observation import Machine
@@ -20,8 +21,7 @@ class FirewallKind(Enum):
     NFTABLES = "nftables"
 
 
-@dataclass(frozen=True, slots=True)
-class Firewall:
+class Firewall(Struct, frozen=True):
     """One that is active on a host. `zone`: of the member's interface; empty for the default."""
 
     kind: FirewallKind
@@ -29,8 +29,7 @@ class Firewall:
     chains: tuple[str, ...] = ()  # of nftables that drop or reject, such as `inet filter input`
 
 
-@dataclass(frozen=True, slots=True)
-class Link:
+class Link(Struct, frozen=True):
     """The way from one member's host to another's. None: it could not be measured. `blocked`: port,
     and why nothing could connect to it."""
 
@@ -43,8 +42,7 @@ class Link:
     ports_checked: bool = True  # False: the host of `source` could not try them
 
 
-@dataclass(frozen=True, slots=True)
-class HostConditions:
+class HostConditions(Struct, frozen=True):
     """What decides whether a member can start on a host. What is not known is empty."""
 
     name: str
@@ -59,8 +57,7 @@ class HostConditions:
     room_for_binaries: int | None = None  # in bytes, unless etcd is installed already
 
 
-@dataclass(frozen=True, slots=True)
-class HostCheck:
+class HostCheck(Struct, frozen=True):
     """The measurements of one host. `writes`: how long each synced write to the disk of its data
     directory took, in seconds; empty if it could not be measured."""
 
@@ -71,8 +68,7 @@ class HostCheck:
     firewall: Firewall | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class HostReport:
+class HostReport(Struct, frozen=True):
     load: Load
     hosts: tuple[HostCheck, ...]
     links: tuple[Link, ...]

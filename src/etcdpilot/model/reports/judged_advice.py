@@ -9,9 +9,10 @@ A person who follows advice passes no check, and may go on after a command was r
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.advice import (
     SOME_MEMBER,
     Act,
@@ -57,8 +58,7 @@ COMPARE = Remedy(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class AdvisedCluster:
+class AdvisedCluster(Struct, frozen=True):
     """What is known of the cluster in which advice will be followed."""
 
     members: Membership

@@ -6,7 +6,7 @@ import hashlib
 import posixpath
 import re
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 CLAIM_PREFIX = "pvc/"
 SET_ASIDE = "set aside by etcdpilot"
@@ -45,8 +45,7 @@ def split_name(name: str) -> tuple[str, str] | None:
     return member, posixpath.normpath(path) if "/" in path else CLAIM_PREFIX + path
 
 
-@dataclass(frozen=True, slots=True)
-class KeptPlace:
+class KeptPlace(Struct, frozen=True):
     """Says where a kept copy lies, and why it is there."""
 
     member: str  # beside whose data it lies; empty for a file in the state directory

@@ -2,12 +2,12 @@
 
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 
 
-@dataclass(frozen=True, slots=True)
-class LogEvent:
+class LogEvent(Struct, frozen=True):
     """Stands for the lines of one member that have one meaning. Times are by our clock."""
 
     member: str
@@ -33,8 +33,7 @@ class LogEvent:
         return self.entry, self.meaning, self.refused
 
 
-@dataclass(frozen=True, slots=True)
-class RecentLog:
+class RecentLog(Struct, frozen=True):
     member: str
     events: tuple[LogEvent, ...] = ()
     gap: Advice = ""  # what was not read, and why

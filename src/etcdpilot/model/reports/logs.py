@@ -1,10 +1,9 @@
 """The log of a member."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class LogLine:
+class LogLine(Struct, frozen=True):
     """Without control characters. Only etcd's JSON lines have a `time` and a `level`; the `message`
     of another line is its `text`."""
 
@@ -14,8 +13,7 @@ class LogLine:
     message: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberLog:
+class MemberLog(Struct, frozen=True):
     member: str
     source: str  # such as "the journal of etcd on 10.0.1.10"
     lines: tuple[LogLine, ...]  # oldest first

@@ -1,8 +1,7 @@
 """What the hosts that answer see of members that seem lost."""
 
-from dataclasses import field
+from msgspec import Struct, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.sentences import listed
@@ -13,8 +12,7 @@ STOP_THEM = instruct(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class LostMemberProbes:
+class LostMemberProbes(Struct, frozen=True):
     alive: dict[str, tuple[str, str]] = field(
         default_factory=dict
     )  # peer URL, host that reaches it

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import WRONG_HOST_CLOCK
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.json_values import AwareTime
 
 UNCHECKED = "unchecked"  # begins the key of a skipped check
 
@@ -41,8 +43,7 @@ class Outcome(Enum):
     FAILED = "failed"  # somebody must do something
 
 
-@dataclass(frozen=True, slots=True)
-class Trouble:
+class Trouble(Struct, frozen=True):
     """An error or a warning that a task has found.
 
     `key` is its identity: it names the place, and stays the same from run to run.
@@ -54,7 +55,7 @@ class Trouble:
     remedy: Advice = ""
     code: str = ""  # of a refusal or a finding
     severity: Severity = Severity.ERROR
-    deadline: datetime | None = None
+    deadline: AwareTime | None = None
     is_lasting: bool = False  # a warning that cannot pass by itself, so it is sent at once
     count: int = 1  # of the findings with this key
 
@@ -95,8 +96,7 @@ class Trouble:
         return self.key.startswith(f"{UNCHECKED} ")
 
 
-@dataclass(frozen=True, slots=True)
-class SkippedCheck:
+class SkippedCheck(Struct, frozen=True):
     """What a task could not check. Its earlier problems there stay open.
 
     With `what`, it is also a warning. Leave that empty if another problem tells the reason.
@@ -130,8 +130,7 @@ class SkippedCheck:
 NOTHING_CHECKED = SkippedCheck()
 
 
-@dataclass(frozen=True, slots=True)
-class TaskResult:
+class TaskResult(Struct, frozen=True):
     """The evidence of one task. `text`: what was done, or why the task waits."""
 
     task: Task
@@ -150,14 +149,13 @@ class TaskResult:
         return (SkippedCheck("", what, self.text, Remedy("Remove the cause, and run it:", again)),)
 
 
-@dataclass(frozen=True, slots=True)
-class OpenProblem:
+class OpenProblem(Struct, frozen=True):
     """A problem that `task` has found, and that no evidence has ended."""
 
     trouble: Trouble
     task: Task
-    since: datetime
-    last_seen: datetime
+    since: AwareTime
+    last_seen: AwareTime
     is_confirmed: bool = True  # False if the last try of its task could not check it
 
     @property
@@ -239,18 +237,16 @@ def joined(troubles: Sequence[Trouble]) -> Trouble:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class TaskRecord:
+class TaskRecord(Struct, frozen=True):
     """The last try of a task, and when it was last completed."""
 
     result: TaskResult
-    ended: datetime
-    completed: datetime | None
-    waits_since: datetime | None = None
+    ended: AwareTime
+    completed: AwareTime | None
+    waits_since: AwareTime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class UpkeepRecord:
+class UpkeepRecord(Struct, frozen=True):
     """What is known between runs."""
 
     tasks: tuple[TaskRecord, ...] = ()

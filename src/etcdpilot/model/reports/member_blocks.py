@@ -12,7 +12,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import NamedTuple
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, plural, time_text
 
@@ -22,8 +23,7 @@ SILENT = "not answering"  # the state of a manager that may run or not
 VARYING = re.compile(r"\b[a-f]*\d\w*")  # numbers, IDs and addresses
 
 
-@dataclass(frozen=True, slots=True)
-class QuotedLine:
+class QuotedLine(Struct, frozen=True):
     """Holds a line of a log, and its time if that is known."""
 
     text: str
@@ -36,8 +36,7 @@ class QuotedLine:
         return VARYING.sub("", self.text)
 
 
-@dataclass(frozen=True, slots=True)
-class LogExcerpt:
+class LogExcerpt(Struct, frozen=True):
     """Holds the lines with which a member began to fail, and those of its latest failure."""
 
     first: tuple[QuotedLine, ...] = ()  # empty if the latest ones say the same
@@ -47,8 +46,7 @@ class LogExcerpt:
     served_at: datetime | None = None  # when a run last began to serve
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessReport:
+class ProcessReport(Struct, frozen=True):
     """Holds what the manager says about a member's process. `state` is in its own words."""
 
     state: str
@@ -58,8 +56,7 @@ class ProcessReport:
     since: datetime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class ManagerReport:
+class ManagerReport(Struct, frozen=True):
     """Holds the state of the program that starts a member, and its own last error."""
 
     name: str
@@ -74,8 +71,7 @@ class ManagerReport:
         return not self.runs and self.state != SILENT
 
 
-@dataclass(frozen=True, slots=True)
-class FailedProbe:
+class FailedProbe(Struct, frozen=True):
     """Holds the output of a health check, or of a probe of the kubelet, that has failed."""
 
     name: str
@@ -91,8 +87,7 @@ class ChangedPart(StrEnum):
     IMAGE = "image"  # a container was created from it
 
 
-@dataclass(frozen=True, slots=True)
-class RecentChange:
+class RecentChange(Struct, frozen=True):
     """Describes something that has changed shortly before the first failure, or since."""
 
     kind: ChangedPart
@@ -100,8 +95,7 @@ class RecentChange:
     at: datetime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class UnlikeSetting:
+class UnlikeSetting(Struct, frozen=True):
     """Describes a setting on which the members that work agree. None means that it is not set."""
 
     name: str
@@ -112,8 +106,7 @@ class UnlikeSetting:
 NO_EXCERPT = LogExcerpt()
 
 
-@dataclass(frozen=True, slots=True)
-class MemberBlock:
+class MemberBlock(Struct, frozen=True):
     """Holds the evidence about one member. What is unremarkable is left out."""
 
     member: str
@@ -214,8 +207,7 @@ def difference_text(difference: UnlikeSetting) -> str:
     return f"{difference.name} is {own} (others: {others})"
 
 
-@dataclass(frozen=True, slots=True)
-class BlockWording:
+class BlockWording(Struct, frozen=True):
     """Words the parts of a block. With `details`, nothing is shortened."""
 
     now: datetime | None

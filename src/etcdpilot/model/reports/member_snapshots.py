@@ -10,7 +10,8 @@ import re
 from datetime import UTC, datetime, timedelta
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 
 NAME = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]*)-(\d{8}T\d{6}Z)")  # the member, and the time
@@ -57,15 +58,13 @@ class RunOutcome(Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class TimerRun:
+class TimerRun(Struct, frozen=True):
     at: datetime
     outcome: RunOutcome
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class MemberSnapshot:
+class MemberSnapshot(Struct, frozen=True):
     """Describes one file, as far as it was read. None and "" mean not known."""
 
     name: str  # as commands take it: that of the file, without `.db`
@@ -105,8 +104,7 @@ class MemberSnapshot:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotFolder:
+class SnapshotFolder(Struct, frozen=True):
     """Holds what a member's host has in its directory for snapshots, or why that is `unread`."""
 
     member: str
@@ -123,8 +121,7 @@ class SnapshotFolder:
         return f"{self.directory} on {self.host}" if self.host else self.directory
 
 
-@dataclass(frozen=True, slots=True)
-class MemberSnapshots:
+class MemberSnapshots(Struct, frozen=True):
     """Holds the folders of all members. `cluster_ids` begins with the present one, if any is
     known."""
 

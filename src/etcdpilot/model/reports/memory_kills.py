@@ -1,8 +1,7 @@
 """What an engine knows about a container that was killed for lack of memory."""
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.edits import EditTarget
 
 

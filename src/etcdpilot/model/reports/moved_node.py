@@ -2,11 +2,10 @@
 
 from collections.abc import Mapping
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class MovedNode:
+class MovedNode(Struct, frozen=True):
     member: str
     old: str
     new: str

@@ -1,13 +1,11 @@
 """DNS records of a cluster, as its hosts receive them."""
 
-from dataclasses import field
+from msgspec import Struct, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 
 
-@dataclass(frozen=True, slots=True)
-class SrvTarget:
+class SrvTarget(Struct, frozen=True):
     """One SRV record for peers, and the addresses of its name."""
 
     scheme: str
@@ -20,8 +18,7 @@ class SrvTarget:
         return str(MemberUrl(self.scheme, self.name, self.port))
 
 
-@dataclass(frozen=True, slots=True)
-class Otherwise:
+class Otherwise(Struct, frozen=True):
     """A DNS server whose answers differ from those of the first one, and the members that use it.
 
     `lacks` and `adds`: missing and additional records; both empty if it does not answer. `alone`:
@@ -39,8 +36,7 @@ class Otherwise:
         return not self.lacks and not self.adds
 
 
-@dataclass(frozen=True, slots=True)
-class NamesObservation:
+class NamesObservation(Struct, frozen=True):
     """The answers of DNS. `own`: the addresses of each member's peer URL. `trouble`: why DNS could
     not be asked.
 

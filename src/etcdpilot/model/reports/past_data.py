@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 if TYPE_CHECKING:
     from etcdpilot.libs.wal.origin import LogOrigin
@@ -12,8 +12,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupComparison
 
 
-@dataclass(frozen=True, slots=True)
-class NearbyCopy:
+class NearbyCopy(Struct, frozen=True):
     """Says how a kept copy relates to the data of the working member beside it."""
 
     copy: DataCopy
@@ -26,8 +25,7 @@ class NearbyCopy:
     has_other_writes: bool = False  # than those have at the same revision
 
 
-@dataclass(frozen=True, slots=True)
-class DataStart:
+class DataStart(Struct, frozen=True):
     """How the present data of a member began, and what lies beside it."""
 
     member: str
@@ -51,8 +49,7 @@ class DataStart:
         return f"{nearby.copy.name} {self.created}"
 
 
-@dataclass(frozen=True, slots=True)
-class PastData:
+class PastData(Struct, frozen=True):
     backups: BackupComparison
     starts: tuple[DataStart, ...] = ()
     has_file: bool = False  # so the backups are known to be of this cluster

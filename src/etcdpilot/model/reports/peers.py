@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import DistinguishedName
@@ -13,8 +13,7 @@ if TYPE_CHECKING:
 RESERVED_FILES = 150  # etcd keeps them for itself (reservedInternalFDNum in server/embed/etcd.go)
 
 
-@dataclass(frozen=True, slots=True)
-class SigningCa:
+class SigningCa(Struct, frozen=True):
     """The CA at the top of a chain. Two CAs can have one name, but not one key identifier."""
 
     name: DistinguishedName
@@ -25,8 +24,7 @@ class SigningCa:
         return self.key_id == other.key_id if has_both else self.name == other.name
 
 
-@dataclass(frozen=True, slots=True)
-class PeerListener:
+class PeerListener(Struct, frozen=True):
     """What this machine meets at the peer URL that the member list has for a member. `signer` is
     None without TLS, and for a self-signed certificate."""
 
@@ -36,8 +34,7 @@ class PeerListener:
     signer: SigningCa | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class OpenConnections:
+class OpenConnections(Struct, frozen=True):
     """At a client port on this machine. `most_files`: the limit of the process that listens."""
 
     count: int

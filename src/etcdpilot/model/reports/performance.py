@@ -3,7 +3,8 @@
 import math
 from statistics import pstdev
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.reports.host_checks import percentile
 
@@ -14,8 +15,7 @@ SLOWEST = 0.5  # seconds
 DEVIATION = 0.1  # seconds
 
 
-@dataclass(frozen=True, slots=True)
-class Times:
+class Times(Struct, frozen=True):
     """How long the requests of one kind took, in seconds."""
 
     values: tuple[float, ...]
@@ -32,8 +32,7 @@ class Times:
         return pstdev(self.values) if self.values else 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class Performance:
+class Performance(Struct, frozen=True):
     """`wanted` and `reached` are writes a second. `others` is what other clients wrote a second
     before the measurement; None if this user may not ask for it. `stopped` says why it ended early,
     `own_limit` that this machine was too slow to send more."""

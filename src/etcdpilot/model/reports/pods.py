@@ -4,7 +4,8 @@ import re
 from datetime import datetime, timedelta
 from enum import Enum, auto
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.member_blocks import NO_EXCERPT, FailedProbe, LogExcerpt
 from etcdpilot.model.reports.starts import LogReport
@@ -33,8 +34,7 @@ class PodCondition(Enum):
         return self is PodCondition.RUNNING
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerEnd:
+class ContainerEnd(Struct, frozen=True):
     code: int
     reason: str  # Kubernetes' word, such as OOMKilled
     at: datetime | None
@@ -44,15 +44,13 @@ class ContainerEnd:
         return self.reason == "OOMKilled"
 
 
-@dataclass(frozen=True, slots=True)
-class PodLiveness:
+class PodLiveness(Struct, frozen=True):
     asks: str  # a path, a command or a port
     needs_quorum: bool | None  # None: it runs a script
     has_killed: bool  # as an event says
 
 
-@dataclass(frozen=True, slots=True)
-class Unreadiness:
+class Unreadiness(Struct, frozen=True):
     """Describes a pod whose etcd container runs, and that is not ready."""
 
     since: datetime
@@ -60,8 +58,7 @@ class Unreadiness:
     message: str
 
 
-@dataclass(frozen=True, slots=True)
-class PodReport:
+class PodReport(Struct, frozen=True):
     """`message`: Kubernetes' words for its condition. `log` is not read for a sound pod.
     `data_volume`: `emptyDir` or `container` if its data ends with the pod, else empty."""
 
@@ -122,14 +119,12 @@ class PodReport:
         return bool(UNRESOLVED.search(self.last_error)) and '"level":"warn"' not in self.last_error
 
 
-@dataclass(frozen=True, slots=True)
-class PodBudget:
+class PodBudget(Struct, frozen=True):
     name: str
     may_stop: int  # of these pods, while all run
 
 
-@dataclass(frozen=True, slots=True)
-class PodRollout:
+class PodRollout(Struct, frozen=True):
     """Describes an unfinished one. `revision` and `image` are those from before it."""
 
     revision: int
@@ -137,8 +132,7 @@ class PodRollout:
     updated: tuple[str, ...]  # the pods that have left that revision
 
 
-@dataclass(frozen=True, slots=True)
-class PodsEvidence:
+class PodsEvidence(Struct, frozen=True):
     """`selector`: of the pods, as kubectl takes it. `budgets`: those that cover them. `unread`:
     what could not be read, each with the reason."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 if TYPE_CHECKING:
     from etcdpilot.model.addresses import MemberUrl
@@ -30,8 +30,7 @@ class PortReach(Enum):
         return self in (PortReach.BLOCKED, PortReach.DEAD_END)
 
 
-@dataclass(frozen=True, slots=True)
-class PortAccess:
+class PortAccess(Struct, frozen=True):
     member: str
     url: MemberUrl
     reach: PortReach

@@ -3,26 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.reports.maintenance import OpenProblem, Trouble, UpkeepRecord
 
 # A little less than a day, so that even a daily timer sends a warning within two days.
 LASTING = timedelta(hours=23)
 
 
-@dataclass(frozen=True, slots=True)
-class AcceptedWarning:
+class AcceptedWarning(Struct, frozen=True):
     """A person's decision to live with a warning. It also holds if that ends and returns."""
 
     key: str
     what: str
-    at: datetime
+    at: AwareTime
     reason: str = ""
-    deadline: datetime | None = None
+    deadline: AwareTime | None = None
     count: int = 1
 
     @classmethod
@@ -37,8 +38,7 @@ class AcceptedWarning:
         return is_same and not trouble.severity.is_bad and trouble.count <= self.count
 
 
-@dataclass(frozen=True, slots=True)
-class ProblemList:
+class ProblemList(Struct, frozen=True):
     """What the timer, the operator, the dashboard and the metrics report."""
 
     errors: tuple[OpenProblem, ...] = ()

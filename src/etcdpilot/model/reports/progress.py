@@ -4,13 +4,12 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 REPORT_EVERY = 16 << 20  # bytes
 
 
-@dataclass(frozen=True, slots=True)
-class DownloadProgress:
+class DownloadProgress(Struct, frozen=True):
     """`done` and `total`: in bytes, or 0 if unknown. Parts of one download are added up."""
 
     what: str

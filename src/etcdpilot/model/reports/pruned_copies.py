@@ -1,10 +1,10 @@
 """Decides which kept copies may be deleted, and describes what only they contain."""
 
 from collections.abc import Mapping
-from dataclasses import field
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.copies import DataCopy
@@ -24,8 +24,7 @@ class Hold(Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class PresentData:
+class PresentData(Struct, frozen=True):
     """Describes the data with which the copies are compared."""
 
     member: str
@@ -33,8 +32,7 @@ class PresentData:
     revision: int = 0  # by its own answer
 
 
-@dataclass(frozen=True, slots=True)
-class JudgedCopy:
+class JudgedCopy(Struct, frozen=True):
     copy: DataCopy
     counts: Known[KeyCounts] | Unknown  # `lost` are the keys that the present data lacks
     hold: Hold | None = None
@@ -45,8 +43,7 @@ class JudgedCopy:
     v2_keys: int = 0  # no restore or rejoin is known to have kept them
 
 
-@dataclass(frozen=True, slots=True)
-class CopyPruning:
+class CopyPruning(Struct, frozen=True):
     copies: tuple[JudgedCopy, ...]
     present: PresentData | None = None  # None if no member has data that can be read
     unexamined: Mapping[str, str] = field(default_factory=dict)

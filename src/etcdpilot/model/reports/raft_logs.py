@@ -8,11 +8,9 @@ requests themselves are compared.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING
-
-from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.libs.wal.summary import EntryMark

@@ -3,7 +3,8 @@
 from collections.abc import Iterator, Sequence
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import listed
 
 NO_FORWARDING = "its sshd refuses TCP forwarding"
@@ -20,8 +21,7 @@ class TunnelReason(Enum):
     FOREIGN_NAME = "the client URL does not lead there from this machine"
 
 
-@dataclass(frozen=True, slots=True)
-class NeededTunnel:
+class NeededTunnel(Struct, frozen=True):
     """Describes a member that SSH reaches, and a direct connection does not."""
 
     member: str

@@ -1,14 +1,14 @@
 """What the commands for a shared state show."""
 
-from datetime import datetime
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.json_values import AwareTime
 
 
-@dataclass(frozen=True, slots=True)
-class StateVersion:
+class StateVersion(Struct, frozen=True):
     """What one command has left in the store. `run` tells it from another with the same number.
 
     `writes` counts its changes, and `digest` is that of its records. `key`: the public key with
@@ -17,7 +17,7 @@ class StateVersion:
 
     number: int
     run: str
-    at: datetime
+    at: AwareTime
     by: str
     command: str
     key: str = ""
@@ -35,8 +35,7 @@ class SharedFrom(Enum):
     STORE = "store"
 
 
-@dataclass(frozen=True, slots=True)
-class ExposedSecret:
+class ExposedSecret(Struct, frozen=True):
     """One that a removed key could read, and that has not changed since."""
 
     what: str
@@ -44,8 +43,7 @@ class ExposedSecret:
     remedy: Remedy
 
 
-@dataclass(frozen=True, slots=True)
-class SharingPlan:
+class SharingPlan(Struct, frozen=True):
     """`older`: kept versions that are encrypted again. `edits_file`: `signed-by` is written."""
 
     store: str
@@ -67,8 +65,7 @@ class SharingPlan:
         return not (self.writes_state or self.older or self.edits_file)
 
 
-@dataclass(frozen=True, slots=True)
-class RevertPlan:
+class RevertPlan(Struct, frozen=True):
     """`problem`: what is wrong with the store, if anything. `differing`: names of records."""
 
     store: str

@@ -1,7 +1,7 @@
 """Chooses the copy from which a cluster is rebuilt, and says which known writes it lacks."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.reports.copies import DataCopy, compare

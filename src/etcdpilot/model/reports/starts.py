@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
@@ -111,8 +112,7 @@ class MemberLocation:
         return (member, self.wal) if "wal-dir" in self.options else (member,)
 
 
-@dataclass(frozen=True, slots=True)
-class DeclaredDisk:
+class DeclaredDisk(Struct, frozen=True):
     """Describes a file system as fstab or a mount unit declares it. What is unknown is empty."""
 
     source: str = ""
@@ -124,8 +124,7 @@ class DeclaredDisk:
 UNKNOWN_DISK = DeclaredDisk()
 
 
-@dataclass(frozen=True, slots=True)
-class Crash:
+class Crash(Struct, frozen=True):
     """Describes one reason why etcd exits or cannot start, with the log line that shows it.
 
     `sentence` says what it means, and `todo` what to do with a cluster file. `values` has what the
@@ -208,8 +207,7 @@ class FileState(Enum):
     DENIED = "is denied to its user"
 
 
-@dataclass(frozen=True, slots=True)
-class BadFile:
+class BadFile(Struct, frozen=True):
     """Describes a file that a start needs, and that is missing, malformed or denied."""
 
     role: str  # the option or the directive that names it
@@ -227,16 +225,14 @@ class BadFile:
         return f"{self.state.value}: {subject} {access}"
 
 
-@dataclass(frozen=True, slots=True)
-class Damage:
+class Damage(Struct, frozen=True):
     """Describes damage to a member's database, WAL or snapshot. `sentence` has no full stop."""
 
     fault: StartFault
     sentence: str
 
 
-@dataclass(frozen=True, slots=True)
-class DataReport:
+class DataReport(Struct, frozen=True):
     """Holds what was read from a data directory. The IDs are in hex, and empty if unreadable."""
 
     has_wal: bool = False

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import Backups
@@ -28,8 +29,7 @@ if TYPE_CHECKING:
 ROLES = {"voting": "follower", "learning": "learner"}
 
 
-@dataclass(frozen=True, slots=True)
-class MemberRow:
+class MemberRow(Struct, frozen=True):
     """One member. IDs in hex, sizes in bytes. `state`: from `Membership.word_for`.
 
     `works`: whether it takes part in the cluster; None if that is not known. `note`: why it cannot
@@ -71,8 +71,7 @@ class MemberRow:
         return not self.errors and self.is_voter and (self.state == "voting" or bool(self.note))
 
 
-@dataclass(frozen=True, slots=True)
-class Status:
+class Status(Struct, frozen=True):
     """`version` is the lowest that a member runs: what the cluster as a whole can do."""
 
     name: str

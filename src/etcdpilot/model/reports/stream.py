@@ -2,26 +2,26 @@
 
 from datetime import datetime, timedelta
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
+from etcdpilot.model.json_values import AwareTime
 
 # The recorder writes at least twice a minute, also if nothing changes.
 SILENT_AFTER = timedelta(minutes=2)
 
 
-@dataclass(frozen=True, slots=True)
-class StreamGap:
+class StreamGap(Struct, frozen=True):
     """The revisions between `last` and `resumed` cannot be restored. `since` and `until` are the
     times of these two."""
 
     last: int
     resumed: int
-    since: datetime
-    until: datetime
+    since: AwareTime
+    until: AwareTime
     why: str
 
 
-@dataclass(frozen=True, slots=True)
-class Recording:
+class Recording(Struct, frozen=True):
     """The newest segment. A chain cannot show that its end was cut off, so this is kept apart from
     the store. `trouble`: why the recorder cannot go on, if it runs. `uncopied_since`: when the
     second store has begun to fail, with the cause `copy_trouble`."""
@@ -31,10 +31,10 @@ class Recording:
     number: int = 0
     digest: str = ""
     revision: int = 0
-    until: datetime | None = None
+    until: AwareTime | None = None
     trouble: str = ""
     gaps: tuple[StreamGap, ...] = ()
-    uncopied_since: datetime | None = None
+    uncopied_since: AwareTime | None = None
     copy_trouble: str = ""
 
     def is_silent(self, now: datetime) -> bool:

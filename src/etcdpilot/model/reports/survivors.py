@@ -2,8 +2,9 @@
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+from msgspec import Struct
+
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.lost_writes import OPEN_END, Loss, LossKind
 from etcdpilot.model.reports.copies import UNREAD, DataCopy
 from etcdpilot.model.state.member_state import majority
@@ -15,8 +16,7 @@ RECOVERIES = RECOVER_QUORUM, RECOVER_DATA = "recover quorum", "recover data"
 MOST_RANGES = 5
 
 
-@dataclass(frozen=True, slots=True)
-class Survivor:
+class Survivor(Struct, frozen=True):
     """Is the verified snapshot that a recovery has made of a copy, and what the salvage has lost.
 
     `term` and `index` are those of its last raft entry. If only its database could be read, the

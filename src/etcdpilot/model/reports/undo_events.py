@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.kept_copies import kept_name, short_name
 from etcdpilot.model.reports.way_back import as_events
@@ -30,8 +31,7 @@ class EventKind(Enum):
     CORRECTED = "corrected"  # the files that start a member
 
 
-@dataclass(frozen=True, slots=True)
-class UndoEvent:
+class UndoEvent(Struct, frozen=True):
     """Is one change that has kept something. A change of a split cluster has one for each side."""
 
     name: str

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.state.restore_record import GivenUpCopy, Restore
 from etcdpilot.model.steps.restore_steps import RESCUED
 
 
-@dataclass(frozen=True, slots=True)
-class WayBack:
+class WayBack(Struct, frozen=True):
     """Leads back to the writes of one side."""
 
     copy: GivenUpCopy

@@ -3,10 +3,10 @@
 No ability has a default, so a new platform has to answer all of them.
 """
 
-from dataclasses import replace
+from copy import replace
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
 class LockPlace(Enum):
@@ -18,8 +18,7 @@ class LockPlace(Enum):
     LEASE = "lease"  # a Lease of Kubernetes, which is also the lock of the records
 
 
-@dataclass(frozen=True, slots=True)
-class Abilities:
+class Abilities(Struct, frozen=True):
     # etcdpilot manages the members' files, services and data.
     has_hosts: bool
     # Members fail separately, and each has its own hardware and addresses.

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import zlib
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.values import dataclass
+from etcdpilot.model.json_values import AwareTime
 
 if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import RetentionPolicy
@@ -40,8 +42,7 @@ LONGEST = 100 * UNITS["y"]
 INITIAL_KEEP = {"hourly": 24, "daily": 7, "weekly": 6, "monthly": 12}
 
 
-@dataclass(frozen=True, slots=True)
-class OnMembers:
+class OnMembers(Struct, frozen=True):
     """Snapshots that a timer on each host writes to a directory there."""
 
     directory: str = ""  # empty: one of its own below /var/backups/etcd
@@ -53,15 +54,13 @@ class OnMembers:
     is_off: bool = False  # `on-members: false`
 
 
-@dataclass(frozen=True, slots=True)
-class StreamSpec:
+class StreamSpec(Struct, frozen=True):
     """Continuous backup. `keep`: how far back every moment can be restored."""
 
     keep: timedelta = timedelta(days=2)
 
 
-@dataclass(frozen=True, slots=True)
-class BackupKeys:
+class BackupKeys(Struct, frozen=True):
     """Public keys. `local_key`: a key in the state directory can decrypt new backups too."""
 
     encrypt_to: tuple[str, ...] = ()
@@ -73,8 +72,7 @@ class BackupKeys:
         return bool(self.encrypt_to or self.signed_by)
 
 
-@dataclass(frozen=True, slots=True)
-class StoreSpec:
+class StoreSpec(Struct, frozen=True):
     store: str
     options: tuple[tuple[str, str], ...] = ()
 
@@ -83,8 +81,7 @@ class StoreSpec:
         return "://" in self.store and not self.store.startswith("file://")
 
 
-@dataclass(frozen=True, slots=True)
-class BackupSpec:
+class BackupSpec(Struct, frozen=True):
     """`options` belong to an object store (endpoint, region, credentials-file, ca-file); paths in
     them are absolute."""
 
@@ -117,29 +114,26 @@ class BackupSpec:
         return self == BackupSpec("", keep=self.keep, on_members=on_members)
 
 
-@dataclass(frozen=True, slots=True)
-class LastCopy:
+class LastCopy(Struct, frozen=True):
     """The second store, from the state directory. `problem`: why the last copy failed."""
 
     store: str
-    behind_since: datetime | None = None  # None: it has the last backup of the first store
+    behind_since: AwareTime | None = None  # None: it has the last backup of the first store
     problem: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class LastBackup:
+class LastBackup(Struct, frozen=True):
     """The newest verified backup, from the state directory."""
 
     name: str
     where: str  # the store's URL, or a file
     revision: int
-    taken_at: datetime
-    proved_at: datetime
+    taken_at: AwareTime
+    proved_at: AwareTime
     cluster_id: str = "0"  # in hex; 0 if it is not known
 
 
-@dataclass(frozen=True, slots=True)
-class LastWrite:
+class LastWrite(Struct, frozen=True):
     """The newest write in a backup. Its checksum is too short to reveal the value."""
 
     key: str  # in hex
@@ -153,8 +147,7 @@ class LastWrite:
         return LastWrite(write.key.hex(), write.mod_revision, write.version, checksum)
 
 
-@dataclass(frozen=True, slots=True)
-class BackupMark:
+class BackupMark(Struct, frozen=True):
     """A backup whose writes the cluster must have."""
 
     backup: LastBackup
@@ -170,8 +163,7 @@ class BackupMark:
         return self.missed_at is not None and not self.is_accepted
 
 
-@dataclass(frozen=True, slots=True)
-class FullerBackup:
+class FullerBackup(Struct, frozen=True):
     """The last backup before nearly all keys were deleted."""
 
     name: str
@@ -181,8 +173,7 @@ class FullerBackup:
     is_accepted: bool = False  # remembered while the backup exists, so that it can be undone
 
 
-@dataclass(frozen=True, slots=True)
-class BackupComparison:
+class BackupComparison(Struct, frozen=True):
     marks: tuple[BackupMark, ...] = ()  # those that members have answered for
     has_failed: bool = False
     is_accepted: bool = False  # no backup was taken since a loss was accepted

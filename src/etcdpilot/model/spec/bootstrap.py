@@ -3,16 +3,16 @@
 It is recorded before it is used, because the cluster keeps the peer URLs from its first start.
 """
 
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns, MemberSpec, Static
 
 FIRST_WITH_V3_DISCOVERY = (3, 6)
 
 
-@dataclass(frozen=True, slots=True)
-class ResolvedBootstrap:
+class ResolvedBootstrap(Struct, frozen=True):
     """`of`: the bootstrap in the cluster file to which it belongs.
 
     `peers`: by member, its peer URL in the cluster file and the one in DNS. `listed`: the members

@@ -9,7 +9,8 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+from msgspec.structs import force_setattr
 
 DistinguishedName = tuple[
     tuple[str, str], ...
@@ -82,8 +83,7 @@ EXTENDED_USAGES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateSpec:
+class CertificateSpec(Struct, frozen=True):
     """A leaf to issue. ValueError if a name, an address or the lifetime is not valid.
 
     Empty `usages` and `extended_usages` mean those of the purpose and the key. A `lifetime` of
@@ -117,9 +117,10 @@ class CertificateSpec:
             raise ValueError(
                 f"the {self.purpose.value} certificate of {self.common_name} does not cover any host or address"
             )
-        set_ = object.__setattr__
-        set_(self, "usages", self.usages or default_usages(self.key))
-        set_(self, "extended_usages", self.extended_usages or EXTENDED_USAGES[self.purpose])
+        force_setattr(self, "usages", self.usages or default_usages(self.key))
+        force_setattr(
+            self, "extended_usages", self.extended_usages or EXTENDED_USAGES[self.purpose]
+        )
 
     @classmethod
     def of_client(
@@ -144,8 +145,7 @@ class CertificateSpec:
         return DEFAULT_LEAF_LIFETIME if self.lifetime is None else self.lifetime
 
 
-@dataclass(frozen=True, slots=True)
-class AuthoritySpec:
+class AuthoritySpec(Struct, frozen=True):
     """A certificate authority to create."""
 
     name: str
@@ -160,8 +160,7 @@ class AuthoritySpec:
         require_lifetime(self.lifetime)
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateFacts:
+class CertificateFacts(Struct, frozen=True):
     """The content of a certificate. Times are in UTC, fingerprints and identifiers in lower-case
     hex."""
 

@@ -3,7 +3,8 @@
 import hashlib
 import re
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.spec.pods import PodsSpec
 
 CA, CERTIFICATE, KEY = "ca.crt", "tls.crt", "tls.key"  # as cert-manager names them
@@ -15,8 +16,7 @@ WORKLOAD_KINDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class ClientSecret:
+class ClientSecret(Struct, frozen=True):
     """`pods`: of the cluster, with the namespace of the program. `owner`: the namespace and the
     name of the cluster. `workloads`: those that read it, such as `deployment/apisix`."""
 

@@ -1,9 +1,10 @@
 """Programs that use the cluster, as the cluster file lists them under `consumers`."""
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.spec.client_secrets import ClientSecret
@@ -44,8 +45,7 @@ class Program(Enum):
         return self.uses_http or self is Program.OTHER
 
 
-@dataclass(frozen=True, slots=True)
-class ProgramDefaults:
+class ProgramDefaults(Struct, frozen=True):
     """Where a program usually has its settings and certificates, and the prefixes of the keys that
     it reads and writes."""
 
@@ -96,8 +96,7 @@ SYSTEM_BUNDLES = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class ConsumerSpec:
+class ConsumerSpec(Struct, frozen=True):
     """One program on one host. `host` is empty for this machine.
 
     `template`: a file of this machine from which `file` is written; only for `other`. `user` owns
@@ -175,8 +174,7 @@ class ConsumerSpec:
         return f"{self.certificates}/.written-by-etcdpilot"
 
 
-@dataclass(frozen=True, slots=True)
-class KubeadmConfig:
+class KubeadmConfig(Struct, frozen=True):
     """What kubeadm says in the Kubernetes cluster with the ID `cluster`. `endpoints`: empty if it
     runs etcd itself. `api_servers`: the addresses of their nodes."""
 

@@ -1,10 +1,12 @@
 """The steps for a member in a container of Docker or Podman."""
 
 import re
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.spec.managers import Manager
 
@@ -31,8 +33,7 @@ class Storage(Enum):
     MEMORY = "in a tmpfs"
 
 
-@dataclass(frozen=True, slots=True)
-class ContainerPath:
+class ContainerPath(Struct, frozen=True):
     path: str
     on_host: str
     storage: Storage
@@ -44,8 +45,7 @@ class ContainerPath:
         return self.mount.rpartition(":")[2]
 
 
-@dataclass(frozen=True, slots=True)
-class PortBinding:
+class PortBinding(Struct, frozen=True):
     """Describes a published TCP port."""
 
     address: str  # of the host; empty for all

@@ -3,9 +3,8 @@
 import posixpath
 import re
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.spec.managers import (
     AS_SNAPSHOT,

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
+from etcdpilot.model.json_values import Tagged
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.revocations import LIST_FILE, RevocationList
 
 
-@dataclass(frozen=True, slots=True)
-class Text:
+class Text(Tagged, frozen=True):
     """A file whose text is known when planning."""
 
     text: str
@@ -21,30 +23,26 @@ class Text:
         return hashlib.sha256(self.text.encode()).hexdigest()
 
 
-@dataclass(frozen=True, slots=True)
-class LeafCertificate:
+class LeafCertificate(Tagged, frozen=True):
     """A certificate that is issued when the plan is applied, followed by its intermediates."""
 
     spec: CertificateSpec
     is_optional: bool = False  # the member works without it, so its absence is no fault
 
 
-@dataclass(frozen=True, slots=True)
-class LeafKey:
+class LeafKey(Tagged, frozen=True):
     """The key of the certificate at `certificate_path`, created together with it."""
 
     certificate_path: str
 
 
-@dataclass(frozen=True, slots=True)
-class AuthorityBundle:
+class AuthorityBundle(Tagged, frozen=True):
     """The certificates of these authorities, as the state directory has them."""
 
     authorities: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class ProvidedFile:
+class ProvidedFile(Tagged, frozen=True):
     """A file that the user provides, with its path on this machine (absolute, or in the state
     directory).
 
@@ -66,8 +64,7 @@ class ProvidedFile:
         return self.role.endswith("_key")
 
 
-@dataclass(frozen=True, slots=True)
-class InstalledFile:
+class InstalledFile(Tagged, frozen=True):
     """A certificate, an authority or a key that somebody else installs on the host. It is checked,
     and never written."""
 
@@ -89,8 +86,7 @@ Content = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class FileSpec:
+class FileSpec(Struct, frozen=True):
     """One file: absolute path, mode (0o600), owner (a user's name), and what it is made from."""
 
     path: str
@@ -128,8 +124,7 @@ class FileObservation:
         return replace(self, text=content.decode(errors="replace"))
 
 
-@dataclass(frozen=True, slots=True)
-class FileToWrite:
+class FileToWrite(Struct, frozen=True):
     """The content of a file for a host. Never part of a plan, a journal or an event."""
 
     path: str

@@ -5,8 +5,9 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.libs.pem_text import plain_certificates
-from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
@@ -20,8 +21,7 @@ SECRET_COPIES = "secret-copies"  # the folder for Secrets of Kubernetes, as CLUS
 KEY_IS_OUTSIDE = "The command in tls.signer signs for this CA. Its key is not here.\n"
 
 
-@dataclass(frozen=True, slots=True)
-class GivenFiles:
+class GivenFiles(Struct, frozen=True):
     """Paths, absolute or in the state directory. `{name}` is replaced by the member's name."""
 
     server_cert: str
@@ -88,8 +88,7 @@ def requested_files(*, one_pair: bool = False) -> GivenFiles:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class SigningCommand:
+class SigningCommand(Struct, frozen=True):
     """It runs in `folder`, without a shell, for at most `seconds`."""
 
     words: tuple[str, ...]
@@ -97,8 +96,7 @@ class SigningCommand:
     seconds: float
 
 
-@dataclass(frozen=True, slots=True)
-class Signer:
+class Signer(Struct, frozen=True):
     """A given authority that signs for this cluster: the path of its certificate, and either that
     of its key or a command that has the key. `peers`: another one for peer certificates."""
 
@@ -108,8 +106,7 @@ class Signer:
     peers: Signer | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class GivenPair:
+class GivenPair(Struct, frozen=True):
     """One certificate with its key. `facts`: None if the certificate cannot be read."""
 
     owner: str  # a member's name, or `operator`
@@ -120,16 +117,14 @@ class GivenPair:
     hosts: tuple[str, ...] = ()  # what it must name
 
 
-@dataclass(frozen=True, slots=True)
-class SignerObservation:
+class SignerObservation(Struct, frozen=True):
     """The present state of a given authority. `facts`: None if the certificate cannot be read."""
 
     facts: CertificateFacts | None
     findings: tuple[Finding, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class GivenObservation:
+class GivenObservation(Struct, frozen=True):
     """All given certificates, and the findings.
 
     `hashes` and `key_hashes`: by path, the SHA-256 of the certificates and of the key in a file, as

@@ -1,7 +1,7 @@
 """Members whose address is that of a network interface, read on the host: `interface: eth0`."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.cluster import UNREAD_ADDRESS, ClusterSpec, MemberSpec

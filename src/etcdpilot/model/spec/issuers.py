@@ -4,14 +4,14 @@ that it needs, never for the source.
 No field has a default, so a new source has to answer all of them.
 """
 
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.spec.given import GivenFiles, Signer
 
 
-@dataclass(frozen=True, slots=True)
-class Issuer:
+class Issuer(Struct, frozen=True):
     # The CA keys are in the state directory, or a command signs with them. etcdpilot chooses the
     # names in certificates, and can issue, renew and rotate them.
     issues_here: bool

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass, field_names
+from msgspec import Struct
+
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.model.spec.given import GivenFiles, secret_of
@@ -27,8 +28,7 @@ class Need(Enum):
     MESSAGES = "for the timer's messages and heartbeat"
 
 
-@dataclass(frozen=True, slots=True)
-class LocalFile:
+class LocalFile(Struct, frozen=True):
     """`may_be_secret`: somebody may have written the secret itself in place of its `path`."""
 
     key: str  # of the cluster file
@@ -96,7 +96,7 @@ def of_certificates(wanted: ClusterSpec) -> Iterator[LocalFile]:
     given = issuer.provided_files
     if given is None or given.imported or secret_of(given.operator_cert):
         return  # these are in the state, or in Kubernetes
-    for role in field_names(GivenFiles):
+    for role in GivenFiles.__struct_fields__:
         for member in wanted.members:
             key = f"tls.given.{role.replace('_', '-')}"
             yield LocalFile(key, given.of(role, member.name), Need.CERTIFICATES)

@@ -2,7 +2,8 @@
 
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.addresses import bracketed
 
 
@@ -12,8 +13,7 @@ class HostKeys(Enum):
     ACCEPT_NEW = "accept-new"
 
 
-@dataclass(frozen=True, slots=True)
-class Ssh:
+class Ssh(Struct, frozen=True):
     """How to log in to a host. For an empty `user` or `identity`, ~/.ssh/config and the agent
     decide."""
 
@@ -25,8 +25,7 @@ class Ssh:
     sudo_password_file: str = ""  # on this machine
 
 
-@dataclass(frozen=True, slots=True)
-class HostArgument:
+class HostArgument(Struct, frozen=True):
     """The parts of `[NAME=][USER@]HOST[:PORT]`. Missing ones are empty, or 0."""
 
     name: str

@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
+from dataclasses import dataclass
 from datetime import datetime
 from functools import wraps
 from itertools import takewhile
 from typing import ClassVar, Concatenate
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
 
 MANIFESTS = "/etc/kubernetes/manifests"
@@ -289,8 +291,7 @@ class Manager:
         return steps
 
 
-@dataclass(frozen=True, slots=True)
-class EtcdManifest:
+class EtcdManifest(Struct, frozen=True):
     """Describes a file from which the kubelet starts an etcd."""
 
     path: str

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from datetime import datetime
+from copy import replace
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Severity
+from etcdpilot.model.json_values import AwareTime
 
 
 class Event(Enum):
@@ -18,16 +19,14 @@ class Event(Enum):
     TEST = "test"
 
 
-@dataclass(frozen=True, slots=True)
-class NotifySpec:
+class NotifySpec(Struct, frozen=True):
     """How messages are sent. Empty: not in this way."""
 
     command: str = ""  # gets the message as JSON on stdin
     apprise: str = ""  # path of a configuration file of apprise
 
 
-@dataclass(frozen=True, slots=True)
-class Notice:
+class Notice(Struct, frozen=True):
     """`key` stays the same while the cause does. `task`: the one that has found a problem."""
 
     event: Event
@@ -37,14 +36,13 @@ class Notice:
     remedy: Advice = ""
     task: str = ""
     severity: Severity | None = None  # of a problem, or of what a recovery leaves of it
-    deadline: datetime | None = None
-    at: datetime | None = None  # None: an earlier release has sent it
+    deadline: AwareTime | None = None
+    at: AwareTime | None = None  # None: an earlier release has sent it
     count: int = 1  # of the findings in it
     wordings: tuple[str, ...] = ()  # digests of the errors that were sent with this key
 
 
-@dataclass(frozen=True, slots=True)
-class SentNotices:
+class SentNotices(Struct, frozen=True):
     """Problems and proposals that people know of."""
 
     notices: tuple[Notice, ...] = ()

@@ -1,8 +1,8 @@
 """The steps for a member that supervisord starts, or nobody that etcdpilot can ask."""
 
-from dataclasses import replace
+from copy import replace
+from dataclasses import dataclass
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Manager

@@ -1,10 +1,9 @@
 """The phrases of plans that differ between platforms. They are shown, and never compared."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class Wording:
+class Wording(Struct, frozen=True):
     # Parts of sentences.
     data_is_kept: str
     data_is_kept_in_place: str

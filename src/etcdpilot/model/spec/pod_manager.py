@@ -1,10 +1,12 @@
 """Advice for etcd in pods that a chart or a manifest has made: kubectl takes the place of
 systemctl."""
 
-from dataclasses import replace
+from copy import replace
+from dataclasses import dataclass
 from typing import ClassVar
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, ShellSyntax, Word, instruct
 from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, copy_first, name_of
 from etcdpilot.model.spec.pods import GROUP
@@ -25,8 +27,7 @@ def helm_values(*values: str) -> Remedy:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class Kubectl:
+class Kubectl(Struct, frozen=True):
     """The options that lead kubectl to the pods."""
 
     namespace: str = "default"
@@ -55,8 +56,7 @@ class Kubectl:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class MemberVolume:
+class MemberVolume(Struct, frozen=True):
     """The claim that has the data directory of a member."""
 
     member: str

@@ -1,9 +1,11 @@
 """Members in pods (`hosts.kind: kubernetes`): their settings, and the names of their objects."""
 
 import re
+from dataclasses import dataclass
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import plain_name
@@ -36,8 +38,7 @@ class ClaimState(Enum):
     ASIDE = "aside"  # kept, and never used again by itself
 
 
-@dataclass(frozen=True, slots=True)
-class Toleration:
+class Toleration(Struct, frozen=True):
     key: str = ""
     operator: str = ""
     value: str = ""
@@ -61,8 +62,7 @@ class Scheduler(Manager):
         return Remedy(advice).replacing(Command.without_host)
 
 
-@dataclass(frozen=True, slots=True)
-class PodsSpec:
+class PodsSpec(Struct, frozen=True):
     """Empty texts leave the choice to Kubernetes, or to the kubeconfig."""
 
     namespace: str

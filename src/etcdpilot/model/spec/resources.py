@@ -5,7 +5,8 @@ import json
 from collections.abc import Mapping
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.pods import GROUP
 
@@ -34,8 +35,7 @@ class OnDemand(Enum):
 ANNOTATIONS = (PAUSED, REQUEST, APPROVE, ACCEPT, *(each.annotation for each in OnDemand))
 
 
-@dataclass(frozen=True, slots=True)
-class ResourceName:
+class ResourceName(Struct, frozen=True):
     """`context`: of the kubeconfig, if it is not the current one. `has_store`: without one in
     its spec, no annotation can take or restore a backup."""
 

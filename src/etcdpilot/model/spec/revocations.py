@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
+from etcdpilot.model.json_values import AwareTime, Tagged
 
 LIST_FILE = "revoked-serials.crl"  # beside the member's certificates
 LIST_OPTIONS = ("client-crl-file", "peer-crl-file")
@@ -16,8 +17,7 @@ def serial_text(serial: int) -> str:
     return f"{serial:x}"
 
 
-@dataclass(frozen=True, slots=True)
-class RevokedSerial:
+class RevokedSerial(Struct, frozen=True):
     """One certificate on the list.
 
     `is_withdrawn`: `pki revoke` has named it, so its open connections must end too. Otherwise it is
@@ -25,12 +25,11 @@ class RevokedSerial:
     """
 
     serial: str
-    since: datetime  # in whole seconds
+    since: AwareTime  # in whole seconds
     is_withdrawn: bool
 
 
-@dataclass(frozen=True, slots=True)
-class RevocationList:
+class RevocationList(Tagged, frozen=True):
     """The revoked certificates of all CAs of a cluster. Nothing is ever taken off it."""
 
     entries: tuple[RevokedSerial, ...]  # sorted by serial number

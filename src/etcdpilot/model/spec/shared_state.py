@@ -1,13 +1,13 @@
 """The section `state` of a cluster file: where a team keeps the state, and who can read it."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.spec.backups import StoreSpec
 
 KEYS_VARIABLE = "ETCDPILOT_DECRYPT_WITH"
 
 
-@dataclass(frozen=True, slots=True)
-class SharedStateSpec:
+class SharedStateSpec(Struct, frozen=True):
     """`signed_by`: empty until `state share` has written it."""
 
     place: StoreSpec

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.spec.notices import NotifySpec
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
@@ -41,8 +43,7 @@ class Action(Enum):
         return self not in (Action.CERTIFICATES, Action.DEFRAGMENT)
 
 
-@dataclass(frozen=True, slots=True)
-class TimeWindow:
+class TimeWindow(Struct, frozen=True):
     """Weekdays, Monday being 0, and minutes since midnight. One that ends before it begins goes on
     after midnight."""
 
@@ -78,8 +79,7 @@ class TimeWindow:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class UpkeepPolicy:
+class UpkeepPolicy(Struct, frozen=True):
     """The section `upkeep` of a cluster file. Everything that is not in `automatic` is only
     proposed."""
 
@@ -98,8 +98,7 @@ class UpkeepPolicy:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class AutomaticChange:
+class AutomaticChange(Struct, frozen=True):
     """What a proposal contains, and what is carried out. It says all that planning it again
     needs."""
 
@@ -147,27 +146,24 @@ class AutomaticChange:
                 )
 
 
-@dataclass(frozen=True, slots=True)
-class MadeChange:
+class MadeChange(Struct, frozen=True):
     """A change that was begun without a person. Without an end, the run was killed or has
     failed."""
 
     change: AutomaticChange
-    began: datetime
-    ended: datetime | None = None
+    began: AwareTime
+    ended: AwareTime | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class LastingProblem:
+class LastingProblem(Struct, frozen=True):
     """A problem that all runs since this time have found. `change` would repair it."""
 
     change: AutomaticChange
-    since: datetime
+    since: AwareTime
     looks: int = 1
 
 
-@dataclass(frozen=True, slots=True)
-class ChangeHistory:
+class ChangeHistory(Struct, frozen=True):
     """What is known between runs about changes that no person makes."""
 
     changes: tuple[MadeChange, ...] = ()
@@ -214,8 +210,7 @@ class ChangeHistory:
         return replace(self, changes=changes)
 
 
-@dataclass(frozen=True, slots=True)
-class Proposal:
+class Proposal(Struct, frozen=True):
     """A saved plan that waits for a person. `file`: what `apply` takes."""
 
     change: AutomaticChange

@@ -7,7 +7,8 @@ import hashlib
 from enum import Enum
 from urllib.parse import quote
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.model.sentences import quoted
@@ -25,8 +26,7 @@ class Login(Enum):
     PASSWORD = "password"
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(Struct, frozen=True):
     """Access to `key`, or to the keys from `key` up to `end`, as in `Permission`."""
 
     access: Access
@@ -67,14 +67,12 @@ class Grant:
         return f"{does} {self.where}"
 
 
-@dataclass(frozen=True, slots=True)
-class RoleSpec:
+class RoleSpec(Struct, frozen=True):
     name: str
     grants: tuple[Grant, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class UserSpec:
+class UserSpec(Struct, frozen=True):
     """`password_file`: on this machine. If it is empty, etcdpilot creates a password and keeps it
     in the state directory."""
 
@@ -84,8 +82,7 @@ class UserSpec:
     password_file: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class UnusablePassword:
+class UnusablePassword(Struct, frozen=True):
     """Says why the file with a user's password cannot be used on this machine."""
 
     user: str
@@ -105,8 +102,7 @@ def operator_user(encrypted: bool) -> UserSpec:
     return UserSpec(ROOT, (ROOT,), Login.CERTIFICATE if encrypted else Login.PASSWORD)
 
 
-@dataclass(frozen=True, slots=True)
-class AuthSpec:
+class AuthSpec(Struct, frozen=True):
     """All users and roles except `root`."""
 
     enabled: bool
@@ -117,8 +113,7 @@ class AuthSpec:
         return next((user for user in self.users if user.name == name), None)
 
 
-@dataclass(frozen=True, slots=True)
-class AuthObservation:
+class AuthObservation(Struct, frozen=True):
     """Users and roles of the cluster.
 
     `known`: whether etcdpilot has changed them before.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy

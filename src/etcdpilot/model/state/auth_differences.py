@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.facts import DRIFT, Ailment
 from etcdpilot.model.sentences import listed, quoted
@@ -12,8 +13,7 @@ OPEN = "Authentication is disabled, so every client can read and write all keys.
 CLOSED = "Authentication is enabled, so clients without a user are refused."
 
 
-@dataclass(frozen=True, slots=True)
-class AuthDifferences:
+class AuthDifferences(Struct, frozen=True):
     """`by_hand`: the cluster file has no `auth`, and no restore has caused them."""
 
     sentences: tuple[str, ...]

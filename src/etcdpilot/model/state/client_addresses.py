@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.addresses import is_own_machine
 
 USUAL_PORT = 2379
@@ -23,8 +24,7 @@ def place(url: str) -> tuple[str, int]:
         return url, 0
 
 
-@dataclass(frozen=True, slots=True)
-class ClientAddresses:
+class ClientAddresses(Struct, frozen=True):
     """Holds the hosts and ports at which the clients on one machine reach a cluster."""
 
     places: frozenset[tuple[str, int]]  # without loopback

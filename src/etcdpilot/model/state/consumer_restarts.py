@@ -1,10 +1,11 @@
 """Describes what a restore or a rebuild still owes to the consumers of the cluster."""
 
 from collections.abc import Collection, Iterator
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.patroni import PatroniNode
@@ -15,8 +16,7 @@ if TYPE_CHECKING:  # `status` reads this record, and has to be quick
 APPLY = Command("apply")
 
 
-@dataclass(frozen=True, slots=True)
-class HeldPatroni:
+class HeldPatroni(Struct, frozen=True):
     """Records a cluster of Patroni from before its pause until it runs as it did before."""
 
     prefix: str
@@ -29,16 +29,14 @@ class HeldPatroni:
     unread: tuple[str, ...] = ()  # the hosts that were in the way then
 
 
-@dataclass(frozen=True, slots=True)
-class LeftConsumer:
+class LeftConsumer(Struct, frozen=True):
     """Names a consumer that could not be restarted, or did not work afterwards."""
 
     consumer: str  # title
     why: str
 
 
-@dataclass(frozen=True, slots=True)
-class ConsumerRestarts:
+class ConsumerRestarts(Struct, frozen=True):
     """`prefixes` has the name of each Patroni that the last restore has read, with its prefix."""
 
     held: tuple[HeldPatroni, ...] = ()

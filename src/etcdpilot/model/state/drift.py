@@ -1,6 +1,7 @@
 """Describes an object in Kubernetes that somebody has edited or deleted."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.pods import GROUP
 
@@ -10,8 +11,7 @@ REVERT = "revert"
 MOST_SHOWN = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Drift:
+class Drift(Struct, frozen=True):
     """`reference`: as kubectl takes it. `fields`: one phrase for each; none if it was deleted."""
 
     reference: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberStatus
@@ -27,16 +27,14 @@ class EntranceKind(Enum):
         }[self]
 
 
-@dataclass(frozen=True, slots=True)
-class Sighting:
+class Sighting(Struct, frozen=True):
     """A member that answered through an entrance. `reads`: a linearizable read too."""
 
     status: MemberStatus
     reads: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Entrance:
+class Entrance(Struct, frozen=True):
     """`name`: of the endpoint in the connection."""
 
     name: str

@@ -1,14 +1,13 @@
 """What `adopt` finds on the hosts, and writes a cluster file from."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.state.installed import InstalledMember
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotTimer:
+class SnapshotTimer(Struct, frozen=True):
     """Holds the settings in the units with which a member takes snapshots of itself."""
 
     directory: str
@@ -19,8 +18,7 @@ class SnapshotTimer:
     key: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class AdoptedCluster:
+class AdoptedCluster(Struct, frozen=True):
     """What the cluster file is written from. `ca_key`: its path, or empty. `api_servers`: members
     beside which the kubelet runs a kube-apiserver."""
 

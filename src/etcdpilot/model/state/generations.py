@@ -7,11 +7,10 @@ it, however that change was interrupted, and whichever hosts were down.
 
 from __future__ import annotations
 
-from dataclasses import field
-from datetime import datetime
+from msgspec import Struct, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.units import time_text
 
@@ -30,8 +29,7 @@ OTHER_RETENTION = "+keep"
 Settings = dict[str, str]  # by keys such as `members[etcd-1].host`
 
 
-@dataclass(frozen=True, slots=True)
-class SettingChange:
+class SettingChange(Struct, frozen=True):
     """None: the file does not have this key."""
 
     key: str
@@ -39,22 +37,20 @@ class SettingChange:
     after: str | None
 
 
-@dataclass(frozen=True, slots=True)
-class Authorship:
+class Authorship(Struct, frozen=True):
     """`host`: the machine on which the command ran."""
 
     command: str
     user: str
     host: str
-    at: datetime
+    at: AwareTime
 
     def __str__(self) -> str:
         when = time_text(self.at)
         return f"{self.command}, by {self.user} on {self.host}, {when}"
 
 
-@dataclass(frozen=True, slots=True)
-class AppliedFile:
+class AppliedFile(Struct, frozen=True):
     """The cluster file that was applied last. `made`: when its settings last changed. `digest`: of
     its text. `changes`: from each applied file to the next, the oldest first. `unfinished`: the
     edits that a command has begun to apply, with the values of the last complete change."""
@@ -66,8 +62,7 @@ class AppliedFile:
     unfinished: tuple[SettingChange, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Generation:
+class Generation(Struct, frozen=True):
     """It has no secrets. `made.at` is later than that of each ancestor, whatever the clocks say."""
 
     number: int
@@ -88,8 +83,7 @@ class Generation:
         return other.id in (self.id, *self.ancestors) or is_forgotten
 
 
-@dataclass(frozen=True, slots=True)
-class Outdatedness:
+class Outdatedness(Struct, frozen=True):
     """`misleads`: members may seem to be down or foreign, only because this machine looks for them
     at other addresses, or with other credentials."""
 

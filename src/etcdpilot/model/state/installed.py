@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Command, ShellSyntax
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -59,8 +60,7 @@ class MachineAccess(Protocol):
         """The output of a shell script that can be repeated. Raises HostFailed."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogSource:
+class LogSource(Struct, frozen=True):
     """The journal of a `unit`, the `file` to which the unit sends its output, or the files in the
     folders that the pattern `pods` matches."""
 
@@ -109,8 +109,7 @@ class StartFile:
     service: str = ""  # of a Compose file; supervisord's program; the container of an --env-file
 
 
-@dataclass(frozen=True, slots=True)
-class NextStart:
+class NextStart(Struct, frozen=True):
     """Compares the process of a member with what its next start would find."""
 
     has_changed_files: bool = False  # since that process began

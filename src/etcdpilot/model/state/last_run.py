@@ -1,12 +1,12 @@
 """What is recorded about the last start of a member, so that its next start uses the same
 release."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.etcd.versions import Version
 
 
-@dataclass(frozen=True, slots=True)
-class LastRun:
+class LastRun(Struct, frozen=True):
     """The release of a member's last start, recorded before it can start with it.
 
     `last_index`: the position of its log, as in `Marker`.

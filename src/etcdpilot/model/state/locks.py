@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 
 PROGRESS = re.compile(r"(\d+)/(\d+) (.+)")
@@ -38,8 +39,7 @@ class Progress:
         return f"step {self.number}/{self.total} '{self.step}'"
 
 
-@dataclass(frozen=True, slots=True)
-class RunningChange:
+class RunningChange(Struct, frozen=True):
     """A command of ours that is at work, and the members that it keeps out of service."""
 
     command: str
@@ -59,8 +59,7 @@ STOPPED = (
 LOOK_FIRST = Remedy("To see what is left to do:", Command("plan"))
 
 
-@dataclass(frozen=True, slots=True)
-class Holder:
+class Holder(Struct, frozen=True):
     """`owner`: one line with the command, its process and the time. `silent`: seconds since the
     last renewal."""
 
@@ -93,8 +92,7 @@ class Holder:
             return ""
 
 
-@dataclass(frozen=True, slots=True)
-class Controller:
+class Controller(Struct, frozen=True):
     """The machine that manages a cluster. `name`: its host name, and since when."""
 
     generation: int = 0
@@ -116,29 +114,25 @@ def is_superseded(noted: str, own: str) -> bool:
     return int(there[0]) >= int(here[0]) and there[2] != here[2]
 
 
-@dataclass(frozen=True, slots=True)
-class Superseded:
+class Superseded(Struct, frozen=True):
     """Another machine has taken over the management of the cluster. `by`: its name."""
 
     by: str
 
 
-@dataclass(frozen=True, slots=True)
-class Ours:
+class Ours(Struct, frozen=True):
     """This command has the lock. `before`: the previous owner that had stopped, if any."""
 
     before: Holder | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class HeldBy:
+class HeldBy(Struct, frozen=True):
     """Another command has the lock."""
 
     holder: Holder
 
 
-@dataclass(frozen=True, slots=True)
-class Free:
+class Free(Struct, frozen=True):
     """There is no lock: the host has restarted, or another command has taken it over and ended."""
 
 

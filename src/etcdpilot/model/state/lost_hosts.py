@@ -1,15 +1,14 @@
 """Describes a host of which a person has said that it is gone for good."""
 
-from datetime import datetime
+from msgspec import Struct
 
-from etcdpilot.libs.values import dataclass
+from etcdpilot.model.json_values import AwareTime
 
 
-@dataclass(frozen=True, slots=True)
-class LostHost:
+class LostHost(Struct, frozen=True):
     """`member_id` is that of the member which was lost with it, and empty if it had none."""
 
     host: str
     member: str
     member_id: str
-    since: datetime
+    since: AwareTime

@@ -7,10 +7,12 @@ about the member, and nothing about the quorum.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.sentences import listed
 
@@ -147,8 +149,7 @@ class DoesNotRead(Unknown):
     denial: Denial | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Signs:
+class Signs(Struct, frozen=True):
     """Holds the observations of one member that decide its standing. None means not known."""
 
     is_voter: bool = True
@@ -202,8 +203,7 @@ class Signs:
         return self.answer is None and (refuses_login or refuses_tls)
 
 
-@dataclass(frozen=True, slots=True)
-class Viewpoint:
+class Viewpoint(Struct, frozen=True):
     """Holds the facts about the whole cluster that matter for the standing of each member."""
 
     has_quorum: bool  # a linearizable read has proved it

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.member_state import Standing, majority
 
 LAGGING = 1000  # log entries behind the most recent member

@@ -2,7 +2,8 @@
 
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.etcd.versions import Version
 
 API_SERVER = "kube-apiserver"
@@ -10,8 +11,7 @@ API_SERVER = "kube-apiserver"
 CONTROL_PLANE = (API_SERVER, "kube-controller-manager", "kube-scheduler")
 
 
-@dataclass(frozen=True, slots=True)
-class NodeObservation:
+class NodeObservation(Struct, frozen=True):
     """`options`: those in the manifest of etcd, with the paths of the host. Empty if it is missing
     or cannot be read. `active`, `parked`: the programs of the control plane whose manifests the
     kubelet sees, and those whose manifests were moved away."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
@@ -29,8 +31,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 ABSENT = Absent()
 
 
-@dataclass(frozen=True, slots=True)
-class Machine:
+class Machine(Struct, frozen=True):
     """Describes the hardware and system of a host. Memory is in bytes, `clock` in Unix time."""
 
     architecture: str  # amd64, arm64, or what uname says
@@ -48,8 +49,7 @@ class Machine:
     read_only: str = ""  # a directory into which etcd would have to be installed
 
 
-@dataclass(frozen=True, slots=True)
-class Process:
+class Process(Struct, frozen=True):
     """Describes a running etcd: its arguments without argv[0], ETCD_* variables, and binary."""
 
     pid: int
@@ -68,8 +68,7 @@ class Process:
     output: str = ""  # the file that gets its log
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceObservation:
+class ServiceObservation(Struct, frozen=True):
     """Holds the state of a systemd unit, or of the process of a local member."""
 
     fragment: str  # the unit file in force; empty when there is none
@@ -117,8 +116,7 @@ class DataObservation:
         return self.has_member or self.lacks_wal
 
 
-@dataclass(frozen=True, slots=True)
-class StoredData:
+class StoredData(Struct, frozen=True):
     """Holds what the data of a member expects. Values that are not known are empty."""
 
     peer_urls: tuple[str, ...]  # its own in its member list, unless it is alone there
@@ -126,8 +124,7 @@ class StoredData:
     own_release: str  # what the unit with which it was adopted would start
 
 
-@dataclass(frozen=True, slots=True)
-class Marker:
+class Marker(Struct, frozen=True):
     """Holds `etcdpilot.json` of a host, which tells every state directory whose cluster it is."""
 
     cluster: str
@@ -140,8 +137,7 @@ class Marker:
     peer_endpoints: tuple[str, ...] = ()  # client URLs of the other members, which its guard asks
 
 
-@dataclass(frozen=True, slots=True)
-class InstalledEtcd:
+class InstalledEtcd(Struct, frozen=True):
     """Describes any etcd that runs on a host, or that systemd or Kubernetes would start there."""
 
     # `etcd.service`, the path of a static pod's manifest, or empty: started by hand or in a
@@ -162,8 +158,7 @@ class InstalledEtcd:
     in_container: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class HostObservation:
+class HostObservation(Struct, frozen=True):
     """Holds what was read on the host of one member: its files, service, process and data."""
 
     machine: Machine
@@ -275,8 +270,7 @@ class LoginRefused(Denial):
 NOT_LISTED = Unknown("it is not in the member list")
 
 
-@dataclass(frozen=True, slots=True)
-class EtcdObservation:
+class EtcdObservation(Struct, frozen=True):
     """Holds the member list, the alarms, and each member's status or why it gave none."""
 
     members: Known[tuple[MemberEntry, ...]] | Unknown
@@ -326,8 +320,7 @@ class EtcdObservation:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class Observation:
+class Observation(Struct, frozen=True):
     """Holds what was observed of all hosts of the cluster file, and of etcd, at one time."""
 
     hosts: tuple[tuple[str, Known[HostObservation] | Unknown], ...]  # by member name

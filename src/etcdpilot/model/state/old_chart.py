@@ -1,6 +1,6 @@
 """A StatefulSet that `migrate` takes over, as Kubernetes shows it."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 OLD = "old-"  # before the name of its pod, because the new members may have the same names
 KEEP_NAMES = "etcdpilot.invalid/keep-pod-names"  # an annotation of the StatefulSet
@@ -11,8 +11,7 @@ UPGRADE_HOOK = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class OldChart:
+class OldChart(Struct, frozen=True):
     """`services`: those that still lead clients to its pods. `headless`: the Service that gives the
     pods their names; empty if these names cannot be kept. `token`: its option `auth-token`, as the
     new members need it. `token_secret`: has the key for that, and is not copied yet."""

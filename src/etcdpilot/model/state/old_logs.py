@@ -2,7 +2,8 @@
 
 from typing import Protocol
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.sentences import listed
 
 
@@ -14,8 +15,7 @@ class LogPosition(Protocol):
     def index(self) -> int: ...
 
 
-@dataclass(frozen=True, slots=True)
-class LogEnd:
+class LogEnd(Struct, frozen=True):
     """The last entry in a member's log. Not `is_certain` if the end of the log cannot be read."""
 
     term: int = 0
@@ -32,8 +32,7 @@ class LogEnd:
 UNTIL_STOP = LogEnd()  # an option gives up whatever a member accepts until this run stops it
 
 
-@dataclass(frozen=True, slots=True)
-class OldLogs:
+class OldLogs(Struct, frozen=True):
     """The data of a recovery is up to date while no log goes beyond all of `seen`."""
 
     cluster_id: str  # hex, of the old cluster

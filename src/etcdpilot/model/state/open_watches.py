@@ -7,16 +7,16 @@ process.
 from __future__ import annotations
 
 from collections.abc import Collection
-from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.json_values import AwareTime
 
 OPEN_WATCHES_CODE = "AUTH-008"
 
 
-@dataclass(frozen=True, slots=True)
-class OpenWatches:
+class OpenWatches(Struct, frozen=True):
     """Says when access was last taken away, and which members have not started since.
 
     `processes` has the mark of the process that each of them had then, or an empty text if that
@@ -24,7 +24,7 @@ class OpenWatches:
     all that they could before.
     """
 
-    since: datetime
+    since: AwareTime
     processes: tuple[tuple[str, str], ...]
     has_revoked: bool = False
 

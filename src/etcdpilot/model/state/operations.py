@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
@@ -36,8 +37,7 @@ class OperationKind(Enum):
         return same.get(self, self)
 
 
-@dataclass(frozen=True, slots=True)
-class ReplacedMember:
+class ReplacedMember(Struct, frozen=True):
     """`peer_url`: of its successor. An external cluster has no file that says so."""
 
     name: str
@@ -45,8 +45,7 @@ class ReplacedMember:
     peer_url: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class OpenOperation:
+class OpenOperation(Struct, frozen=True):
     """`arguments`: of the command that finishes it, as typed, without those that select the cluster
     or skip a question. `restore` and `rotation` have the phase; a restore also has the IDs."""
 

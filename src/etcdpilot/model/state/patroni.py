@@ -1,10 +1,9 @@
 """Describes the hosts of Patroni, and what it keeps in etcd."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class PatroniNode:
+class PatroniNode(Struct, frozen=True):
     """Describes Patroni and its PostgreSQL on one host."""
 
     consumer: str  # title of its ConsumerSpec
@@ -23,16 +22,14 @@ class PatroniNode:
     system_id: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class UnreadHost:
+class UnreadHost(Struct, frozen=True):
     """Names a host of Patroni of which nothing is known. It may run a primary."""
 
     consumer: str  # title of its ConsumerSpec, or Patroni's name for it if it is not listed
     why: str  # a sentence that names the host
 
 
-@dataclass(frozen=True, slots=True)
-class PatroniCluster:
+class PatroniCluster(Struct, frozen=True):
     """Holds the hosts that share one leader key. `programs` has the names of their consumers."""
 
     prefix: str
@@ -55,8 +52,7 @@ class PatroniCluster:
         return not self.unread and all(node.can_stop or not node.runs for node in self.nodes)
 
 
-@dataclass(frozen=True, slots=True)
-class PatroniKeys:
+class PatroniKeys(Struct, frozen=True):
     """Holds what etcd has of one cluster of Patroni."""
 
     leader: str = ""

@@ -1,11 +1,11 @@
 """What Kubernetes says about a member in a pod, beyond what a host would."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.state.drift import Drift
 
 
-@dataclass(frozen=True, slots=True)
-class DeletedClaim:
+class DeletedClaim(Struct, frozen=True):
     """Stands for a claim whose data lasts only as long as the pod that has mounted it."""
 
     name: str
@@ -14,8 +14,7 @@ class DeletedClaim:
     is_volume_terminating: bool = False  # False also if the volume cannot be read
 
 
-@dataclass(frozen=True, slots=True)
-class MemberPod:
+class MemberPod(Struct, frozen=True):
     """Texts are empty if there is no such object."""
 
     claim: str = ""

@@ -2,10 +2,10 @@
 
 import json
 from contextlib import suppress
-from dataclasses import field
 
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codec import decode, encode
+from msgspec import Struct, field
+
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.state.installed import InstalledMember
 
 # These are in the directory `member`, so they leave with the data that they describe.
@@ -14,8 +14,7 @@ JOIN_MARK = "etcdpilot-joined-as-"  # an empty file, whose name ends with the me
 ACCEPTED_MARK = "etcdpilot-accepted-loss"  # an empty file: this data may lack that beside it
 
 
-@dataclass(frozen=True, slots=True)
-class RebuildRecord:
+class RebuildRecord(Struct, frozen=True):
     """Counts only beside data with its `cluster_id`: a person may have put the old files back."""
 
     cluster_id: str  # hex
@@ -26,14 +25,14 @@ class RebuildRecord:
 
     @property
     def content(self) -> bytes:
-        return json.dumps(encode(self)).encode() + b"\n"
+        return json.dumps(to_json(self)).encode() + b"\n"
 
 
 def rebuild_record_of(member: InstalledMember) -> RebuildRecord | None:
     """Return None also if it is damaged. Then old members count as a separate cluster."""
     with suppress(OSError, ValueError):
         content = member.machine.read(f"{member.data.rstrip('/')}/member/{REBUILD_FILE}")
-        record: RebuildRecord = decode(RebuildRecord, json.loads(content))
+        record: RebuildRecord = from_json(RebuildRecord, json.loads(content))
         return record
     return None
 

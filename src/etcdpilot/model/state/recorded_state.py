@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.spec.given import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.spec.users import UnusablePassword
 from etcdpilot.model.state.consumer_restarts import NOTHING_OWED, ConsumerRestarts
@@ -25,8 +27,7 @@ if TYPE_CHECKING:
 MOST_FORMER = 8  # certificates of one client
 
 
-@dataclass(frozen=True, slots=True)
-class AuthorityKept:
+class AuthorityKept(Struct, frozen=True):
     """A certificate authority of the state directory."""
 
     name: str
@@ -36,19 +37,17 @@ class AuthorityKept:
     is_outside: bool = False  # only an outside signer has its key
 
 
-@dataclass(frozen=True, slots=True)
-class ClientCopy:
+class ClientCopy(Struct, frozen=True):
     """A certificate that a client may use."""
 
     fingerprint: str
     authority_key_id: str
-    not_before: datetime
-    not_after: datetime
+    not_before: AwareTime
+    not_after: AwareTime
     is_estimate: bool = False  # an earlier release has replaced it, and kept no dates
 
 
-@dataclass(frozen=True, slots=True)
-class IssuedClient:
+class IssuedClient(Struct, frozen=True):
     """A client certificate that `pki client` issued, without its key.
 
     Times in ISO 8601, UTC; identifiers in hex; `directory` is where it was written.
@@ -135,8 +134,7 @@ class IssuedClient:
         return issue.option("--out", self.directory)
 
 
-@dataclass(frozen=True, slots=True)
-class RecordedState:
+class RecordedState(Struct, frozen=True):
     """`token`: the cluster token, from which etcd computes the first IDs.
 
     `formed`: whether the first start is complete. From then on, no member may start without its

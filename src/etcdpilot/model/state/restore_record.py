@@ -7,16 +7,17 @@ join it nor be mistaken for one of its members.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
-from datetime import datetime
+from copy import replace
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA as DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
@@ -34,8 +35,7 @@ REGISTRY_PREFIX = b"/registry/"  # begins the keys of an API server
 MiB = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class Programs:
+class Programs(Struct, frozen=True):
     """Names the programs that keep their state in a snapshot, and must stop before its restore."""
 
     patroni: tuple[str, ...] = ()  # where each Patroni cluster has its keys: /service/NAME
@@ -102,8 +102,7 @@ class Programs:
         return tuple(lines)
 
 
-@dataclass(frozen=True, slots=True)
-class RestoreSource:
+class RestoreSource(Struct, frozen=True):
     """Describes a verified snapshot. The restored members must have its `keys_hash`."""
 
     path: str  # on this machine, absolute
@@ -140,8 +139,7 @@ class RestoreSource:
         return self.keys_hash.revision if self.keys_hash else bump
 
 
-@dataclass(frozen=True, slots=True)
-class ReplacedCluster:
+class ReplacedCluster(Struct, frozen=True):
     """Holds the identity that a restore has replaced, to which it returns if it is cancelled."""
 
     token: str
@@ -150,8 +148,7 @@ class ReplacedCluster:
     holders: tuple[str, ...] = ()  # the members that had its data when they were stopped
 
 
-@dataclass(frozen=True, slots=True)
-class Restore:
+class Restore(Struct, frozen=True):
     """Records a restore from just before its first stop, so that the next run can continue it."""
 
     verb: str  # what began it: `restore`, `recover quorum`
@@ -228,8 +225,7 @@ class Restore:
         return replace(self, started=True, done=done, replaced=None, auth=auth)
 
 
-@dataclass(frozen=True, slots=True)
-class Unpacked:
+class Unpacked(Struct, frozen=True):
     """Names the members beside whose data a restore that has stopped nothing may have left files.
 
     `restore` is that restore. No command continues it. But one that is asked for the same snapshot
@@ -240,8 +236,7 @@ class Unpacked:
     restore: Restore | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Former:
+class Former(Struct, frozen=True):
     """Records the identity of this cluster before a restore, which some hosts may still have."""
 
     cluster_id: str  # hex
@@ -253,8 +248,7 @@ class Former:
     restored: int = 0  # the revision with which the next cluster began, before it was raised
 
 
-@dataclass(frozen=True, slots=True)
-class GivenUpCopy:
+class GivenUpCopy(Struct, frozen=True):
     """Describes the data of a member that a restore, a rebuild or a choice of history replaces."""
 
     member: str
@@ -263,7 +257,7 @@ class GivenUpCopy:
     rank: tuple[int, ...] = ()  # the best copy of a side has the highest
     is_of_kubernetes: bool = False
     name: str = ""  # of the kept copy; empty until it is set aside
-    noted_at: datetime | None = None
+    noted_at: AwareTime | None = None
     command: str = ""  # that has replaced it; earlier releases did not record that
     event: str = ""  # its short name, once the change has ended
     successor: str | None = None  # the backup, kept copy or member whose data takes its place

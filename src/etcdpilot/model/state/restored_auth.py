@@ -4,9 +4,8 @@ They are written into the snapshot before it is unpacked. So no member ever serv
 authentication of the backup, and no watch can begin that the cluster file would deny.
 """
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import RoleSpec

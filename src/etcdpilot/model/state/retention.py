@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import asdict, astuple, fields, replace
+from copy import replace
 from datetime import timedelta
 
+from msgspec import Struct
+from msgspec.structs import asdict, astuple
+
 from etcdpilot.libs.snapshot.values import RetentionPolicy
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.backups import UNITS, BackupSpec, OnMembers, StreamSpec, duration_of
 from etcdpilot.model.state.generations import Settings
 
@@ -15,8 +17,7 @@ KEEP, STREAM_KEEP, MEMBERS_KEEP = "backup.keep", "backup.stream.keep", "backup.o
 RETENTION_KEYS = (KEEP, STREAM_KEEP, MEMBERS_KEEP)
 
 
-@dataclass(frozen=True, slots=True)
-class Retention:
+class Retention(Struct, frozen=True):
     """Says what stays in the stores."""
 
     keep: RetentionPolicy | None  # None: all backups
@@ -29,7 +30,9 @@ class Retention:
 
     @staticmethod
     def parse(settings: Settings) -> Retention:
-        counts = [count_in(settings, f"{KEEP}.{rule.name}") for rule in fields(RetentionPolicy)]
+        counts = [
+            count_in(settings, f"{KEEP}.{rule}") for rule in RetentionPolicy.__struct_fields__
+        ]
         stream = duration_of(settings.get(STREAM_KEEP, "")) or StreamSpec().keep
         return Retention(RetentionPolicy(*counts) if any(counts) else None, stream)
 

@@ -6,7 +6,10 @@ cluster, they continue it and acknowledge writes that this cluster never gets.
 
 from __future__ import annotations
 
-from etcdpilot.libs.values import dataclass
+from dataclasses import dataclass
+
+from msgspec import Struct
+
 from etcdpilot.model.knowledge import Unknown
 
 BEFORE = "from before a restore or recovery"
@@ -23,8 +26,7 @@ class OfFormerCluster(Unknown):
         return ReturnedMember(name, self.cluster_id, self.has_leader)
 
 
-@dataclass(frozen=True, slots=True)
-class ReturnedMember:
+class ReturnedMember(Struct, frozen=True):
     """`name`: in the cluster file, or what its old host is called. `has_leader`: the old cluster
     has a quorum."""
 

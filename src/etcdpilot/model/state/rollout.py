@@ -1,9 +1,12 @@
 """A change that the members get one after the other, as it is recorded between commands."""
 
 import hashlib
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
-from etcdpilot.libs.values import dataclass
+import msgspec
+from msgspec import Struct
+
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -23,8 +26,7 @@ class PreviousFile:
     text: str = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True)
-class ChangedMember:
+class ChangedMember(Struct, frozen=True):
     """A member that gets the change, and what it had before, without certificates and keys."""
 
     settings: str  # see `settings_digest`
@@ -40,15 +42,16 @@ class ChangedMember:
         return bool(self.process)
 
 
-@dataclass(frozen=True, slots=True)
-class Rollout:
+class Rollout(Struct, frozen=True):
     """With a `failure`, the `changed` members are those that are not rolled back yet."""
 
     cluster_id: str
-    changed: dict[str, ChangedMember] = field(default_factory=dict)
+    changed: dict[str, ChangedMember] = msgspec.field(default_factory=dict)
     watched: tuple[str, ...] = ()  # digests of the configurations that have passed the watch
     failure: str = ""
-    suspects: dict[str, str] = field(default_factory=dict)  # settings with which members have ended
+    suspects: dict[str, str] = msgspec.field(
+        default_factory=dict
+    )  # settings with which members have ended
     watch_seconds: float = 0.0  # at the failure
 
     def is_suspect(self, wanted: ClusterSpec) -> bool:

@@ -2,7 +2,8 @@
 
 from enum import Enum
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 
 
@@ -46,8 +47,7 @@ PHASES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Rotation:
+class Rotation(Struct, frozen=True):
     """The recorded rotation: `names` of the authorities, and when it began and ended (ISO, UTC)."""
 
     phase: RotationPhase

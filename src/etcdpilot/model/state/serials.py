@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
+from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.given import OPERATOR_PAIR
 from etcdpilot.model.spec.revocations import serial_text
@@ -26,8 +28,7 @@ class OwnerKind(Enum):
     OPERATOR = "operator"  # etcdpilot itself
 
 
-@dataclass(frozen=True, slots=True)
-class KeyOwner:
+class KeyOwner(Struct, frozen=True):
     """Who has the key of a certificate. A member that has moved is another owner of the same name.
 
     This is not the common name, which many certificates share.
@@ -53,15 +54,14 @@ class KeyOwner:
 OPERATOR_OWNER = KeyOwner(OwnerKind.OPERATOR, OPERATOR_PAIR)
 
 
-@dataclass(frozen=True, slots=True)
-class OwnedCertificate:
+class OwnedCertificate(Struct, frozen=True):
     """A certificate with one of its owners. Those of `profile: shared` have several."""
 
     owner: KeyOwner
     serial: str  # empty: an earlier release has issued it, and its file is gone
     fingerprint: str
     authority_key_id: str
-    not_after: datetime
+    not_after: AwareTime
 
     @classmethod
     def of(cls, owner: KeyOwner, facts: CertificateFacts) -> OwnedCertificate:
@@ -69,8 +69,7 @@ class OwnedCertificate:
         return cls(owner, serial, facts.fingerprint, authority, facts.not_after)
 
 
-@dataclass(frozen=True, slots=True)
-class LeavingMember:
+class LeavingMember(Struct, frozen=True):
     """A member whose certificates are to be listed once etcd has removed it."""
 
     owner: KeyOwner
@@ -79,8 +78,7 @@ class LeavingMember:
     is_removed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Serials:
+class Serials(Struct, frozen=True):
     """The unexpired certificates of a cluster.
 
     `began`: when this record began, if that was after the first start. Of the certificates from
@@ -89,7 +87,7 @@ class Serials:
 
     certificates: tuple[OwnedCertificate, ...]
     leaving: tuple[LeavingMember, ...] = ()
-    began: datetime | None = None
+    began: AwareTime | None = None
 
     def plus(self, more: Iterable[OwnedCertificate]) -> Serials:
         """Add these certificates. A known one only gains its serial number, if that was missing."""

@@ -8,10 +8,10 @@ By hand, a lost member rejoins as a voter instead, if the others are a quorum wi
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field
 from functools import partial
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.releases import OLDEST_LINE, OLDEST_TO_UPGRADE, lines_up_to
@@ -34,8 +34,7 @@ START_EMPTY = Remedy(
 NO_MEMBERS = Membership()
 
 
-@dataclass(frozen=True, slots=True)
-class UpgradeFirst:
+class UpgradeFirst(Struct, frozen=True):
     """The advice for a cluster whose oldest `release` has no learners.
 
     `down`: members that do not answer.

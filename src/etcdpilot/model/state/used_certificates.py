@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import Purpose
 
@@ -21,8 +22,7 @@ OPTIONS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class DatedCertificates:
+class DatedCertificates(Struct, frozen=True):
     """The certificates of a file as clean PEM, with the leaf first, and when each is valid."""
 
     pem: bytes
@@ -34,8 +34,7 @@ class DatedCertificates:
         return self.periods[0][1]
 
 
-@dataclass(frozen=True, slots=True)
-class UsedCertificate:
+class UsedCertificate(Struct, frozen=True):
     """One file. `content`: its certificates, never a key."""
 
     path: str

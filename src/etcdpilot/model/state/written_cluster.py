@@ -1,13 +1,13 @@
 """What a restore or a rebuild has written, which its members must show once they run."""
 
+from msgspec import Struct
+
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus
 
 
-@dataclass(frozen=True, slots=True)
-class WrittenCluster:
+class WrittenCluster(Struct, frozen=True):
     cluster_id: str  # hex
     revision: int
 

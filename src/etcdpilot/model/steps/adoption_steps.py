@@ -1,6 +1,5 @@
 """Steps for members that something else has started."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import (
     NO_EFFECT,
@@ -13,8 +12,7 @@ from etcdpilot.model.steps.step_facts import (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class MoveIntoService(OfMember, KeepsMembership, HasReason):
+class MoveIntoService(OfMember, KeepsMembership, HasReason, frozen=True):
     """End a member that was started by hand, and start it as a service with the same data."""
 
     member: str
@@ -39,8 +37,7 @@ class MoveIntoService(OfMember, KeepsMembership, HasReason):
         return f"restart {self.member} as a service"
 
 
-@dataclass(frozen=True, slots=True)
-class TryServices(KeepsMembership):
+class TryServices(KeepsMembership, frozen=True):
     """Check with the user and the sandbox of each new unit that it can use its files."""
 
     written: tuple[tuple[str, tuple[str, ...]], ...]  # by member, the files that later steps write

@@ -2,15 +2,13 @@
 
 from typing import assert_never
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, OfMembers, Trait
 
 
-@dataclass(frozen=True, slots=True)
-class CreateAuthorities(KeepsMembership):
+class CreateAuthorities(KeepsMembership, frozen=True):
     """Set up the cluster's CAs on this machine, which their keys never leave.
 
     `how` says whether to make them, use given ones, encrypt their keys, or leave their keys to an
@@ -46,8 +44,7 @@ class CreateAuthorities(KeepsMembership):
         return f"{self.how} the {'CA' if len(self.names) == 1 else 'CAs'} {listed(self.names)}"
 
 
-@dataclass(frozen=True, slots=True)
-class IssueOperatorCertificate(KeepsMembership, HasReason):
+class IssueOperatorCertificate(KeepsMembership, HasReason, frozen=True):
     """Issue etcdpilot's own client certificate, and update the CAs that it trusts.
 
     This changes only this machine.
@@ -64,8 +61,7 @@ class IssueOperatorCertificate(KeepsMembership, HasReason):
         return "issue etcdpilot's own client certificate"
 
 
-@dataclass(frozen=True, slots=True)
-class AdvanceCaRotation(KeepsMembership):
+class AdvanceCaRotation(KeepsMembership, frozen=True):
     """Record the next phase of a CA rotation on this machine, before any host is changed."""
 
     names: tuple[str, ...]
@@ -95,8 +91,7 @@ class AdvanceCaRotation(KeepsMembership):
                 assert_never(self.to)
 
 
-@dataclass(frozen=True, slots=True)
-class RevokeCertificates(OfMembers, KeepsMembership):
+class RevokeCertificates(OfMembers, KeepsMembership, frozen=True):
     """Give running members a list with certificates that they still accept.
 
     They refuse these from the next handshake on. Open connections end only with a restart.

@@ -1,13 +1,11 @@
 """Steps that keep the cluster's consumers working, such as Patroni and kube-apiserver."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
 from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, Trait
 
 
-@dataclass(frozen=True, slots=True)
-class UpdateConsumer(KeepsMembership, HasReason):
+class UpdateConsumer(KeepsMembership, HasReason, frozen=True):
     """Write files of one program on one host, let it read them, and wait until it works.
 
     `urls` and `paths` (CA, certificate, key) are for its settings file. They are written when the
@@ -39,8 +37,7 @@ class UpdateConsumer(KeepsMembership, HasReason):
         return f"{doing} {self.consumer}{' and restart it' if self.restarts else ''}"
 
 
-@dataclass(frozen=True, slots=True)
-class UpdateKubeadm(KeepsMembership):
+class UpdateKubeadm(KeepsMembership, frozen=True):
     """Write the members as `etcd.external` into kubeadm's ConfigMap, on the host of a consumer."""
 
     consumer: str
@@ -55,8 +52,7 @@ class UpdateKubeadm(KeepsMembership):
         return "write the members into kubeadm's ClusterConfiguration"
 
 
-@dataclass(frozen=True, slots=True)
-class RenewClients(KeepsMembership):
+class RenewClients(KeepsMembership, frozen=True):
     """Issue certificates of `pki client` again, in the directories where it has written them.
     Changes only this machine. `clients`: name and directory."""
 
@@ -71,8 +67,7 @@ class RenewClients(KeepsMembership):
         return f"renew the certificate of {listed(places)}"
 
 
-@dataclass(frozen=True, slots=True)
-class PauseFailover(KeepsMembership, HasReason):
+class PauseFailover(KeepsMembership, HasReason, frozen=True):
     """Pause Patroni's failover, so that it keeps its primary whatever happens to etcd.
 
     `programs` has the names of the consumers.
@@ -90,8 +85,7 @@ class PauseFailover(KeepsMembership, HasReason):
         return f"pause the automatic failover of {listed(self.programs)}"
 
 
-@dataclass(frozen=True, slots=True)
-class ResumeFailover(KeepsMembership):
+class ResumeFailover(KeepsMembership, frozen=True):
     """Resume Patroni's failover. This is also done if an earlier step has failed."""
 
     programs: tuple[str, ...]
@@ -110,8 +104,7 @@ class ResumeFailover(KeepsMembership):
         return f"resume the automatic failover of {listed(self.programs)}"
 
 
-@dataclass(frozen=True, slots=True)
-class HoldPatroni(KeepsMembership, HasReason):
+class HoldPatroni(KeepsMembership, HasReason, frozen=True):
     """Pause Patroni if etcd has a quorum, and stop it where it could act on an old leader key."""
 
     programs: tuple[str, ...]
@@ -126,8 +119,7 @@ class HoldPatroni(KeepsMembership, HasReason):
         return f"keep {listed(self.programs)} from promoting a replica"
 
 
-@dataclass(frozen=True, slots=True)
-class RestartPatroni(KeepsMembership, HasReason):
+class RestartPatroni(KeepsMembership, HasReason, frozen=True):
     """Restart Patroni on all its hosts, the last primary first, and end its pause.
 
     The hosts get the files of `updates` before their start. A failure is recorded, and ends the
@@ -158,8 +150,7 @@ class RestartPatroni(KeepsMembership, HasReason):
         return f"{doing} {listed(self.programs)}, the last primary first"
 
 
-@dataclass(frozen=True, slots=True)
-class RestartConsumer(KeepsMembership, HasReason):
+class RestartConsumer(KeepsMembership, HasReason, frozen=True):
     """Carry out the update of a consumer after a restore. If it fails, that is only recorded."""
 
     update: UpdateConsumer

@@ -1,9 +1,6 @@
 """The steps that repair members in their own files. Part of the closed set of
 `model/steps/steps.py`. Corrections hold whole files, so they are not stored with a step."""
 
-from dataclasses import field
-
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
@@ -19,13 +16,13 @@ from etcdpilot.model.steps.step_facts import (
 AFTER_START = {MemberState.DOWN: MemberState.VOTING, MemberState.ADDED: MemberState.LEARNING}
 
 
-@dataclass(frozen=True, slots=True)
-class RecordCorrections(OfMembers, KeepsMembership):
+class RecordCorrections(OfMembers, KeepsMembership, frozen=True):
     """Copy the files that will change, and note on each host what is to be done."""
 
     members: tuple[str, ...]
-    corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
+    corrections: tuple[MemberCorrection, ...] = ()
 
+    explaining = ("corrections",)
     traits = Trait.HARMLESS
     effects = NO_EFFECT
 
@@ -33,13 +30,13 @@ class RecordCorrections(OfMembers, KeepsMembership):
         return f"prepare {listed(self.members)}, and keep a copy of each file that changes"
 
 
-@dataclass(frozen=True, slots=True)
-class EmptyMembers(OfMembers, KeepsMembership):
+class EmptyMembers(OfMembers, KeepsMembership, frozen=True):
     """Stop members that are not in the member list, and rename their data."""
 
     members: tuple[str, ...]
-    corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
+    corrections: tuple[MemberCorrection, ...] = ()
 
+    explaining = ("corrections",)
     traits = Trait.NONE
 
     @property
@@ -51,13 +48,13 @@ class EmptyMembers(OfMembers, KeepsMembership):
         return f"stop {listed(self.members)}, and set any data of it aside"
 
 
-@dataclass(frozen=True, slots=True)
-class CorrectMembers(OfMembers):
+class CorrectMembers(OfMembers, frozen=True):
     """Edit the members' own files as corrected, and have systemd or the kubelet restart them."""
 
     members: tuple[str, ...]
-    corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
+    corrections: tuple[MemberCorrection, ...] = ()
 
+    explaining = ("corrections",)
     traits = Trait.PAUSES_MEMBER | Trait.STARTS
 
     @property

@@ -1,9 +1,7 @@
 """Steps that change the members of a cluster, or their leader."""
 
 from collections.abc import Iterable
-from dataclasses import field
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
@@ -19,8 +17,7 @@ from etcdpilot.model.steps.step_facts import (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class MoveLeader(KeepsMembership):
+class MoveLeader(KeepsMembership, frozen=True):
     """Transfers the leadership, so that no write fails when the old leader stops."""
 
     leader: str
@@ -34,8 +31,7 @@ class MoveLeader(KeepsMembership):
         return f"hand the leadership of {self.leader} to {self.to}"
 
 
-@dataclass(frozen=True, slots=True)
-class ProbePeer(OfMember, KeepsMembership):
+class ProbePeer(OfMember, KeepsMembership, frozen=True):
     """Listens for a moment on the peer port of a new member, and lets the voters connect with TLS.
     This finds a closed firewall or a wrong certificate before the cluster is changed."""
 
@@ -55,8 +51,7 @@ class ProbePeer(OfMember, KeepsMembership):
         return f"check that the other members can reach {self.member}"
 
 
-@dataclass(frozen=True, slots=True)
-class AddLearner(StepFacts):
+class AddLearner(StepFacts, frozen=True):
     """Add a member to the member list as a learner, before its first start."""
 
     member: str
@@ -80,8 +75,7 @@ class AddLearner(StepFacts):
         return f"add {self.member} as a learner at {listed(self.peer_urls)}"
 
 
-@dataclass(frozen=True, slots=True)
-class StartLearner(OfMember):
+class StartLearner(OfMember, frozen=True):
     """Start a joining member for the first time. Its files list the members of the cluster."""
 
     member: str
@@ -101,16 +95,16 @@ class StartLearner(OfMember):
         return f"start {self.member} as a learner"
 
 
-@dataclass(frozen=True, slots=True)
-class PromoteLearner(StepFacts):
+class PromoteLearner(StepFacts, frozen=True):
     """Make a learner a voter, once it has caught up, and the voters are known to agree.
 
     `if_equal` names the voters if the plan has left their comparison to this step.
     """
 
     member: str
-    if_equal: tuple[str, ...] = field(default=(), compare=False)
+    if_equal: tuple[str, ...] = ()
 
+    explaining = ("if_equal",)
     traits = (
         Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN | Trait.RESHAPES
     )
@@ -131,8 +125,7 @@ def voters_to_compare(steps: Iterable[object]) -> tuple[str, ...]:
     return next((step.if_equal for step in steps if isinstance(step, PromoteLearner)), ())
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveMember(HasReason):
+class RemoveMember(HasReason, frozen=True):
     """Remove a member from the member list. Its host is not touched."""
 
     member: str
@@ -162,8 +155,7 @@ class RemoveMember(HasReason):
         return f"remove {name} ({self.member_id})"
 
 
-@dataclass(frozen=True, slots=True)
-class UpdateMember(KeepsMembership):
+class UpdateMember(KeepsMembership, frozen=True):
     """Change a member's peer URLs in the member list."""
 
     member: str

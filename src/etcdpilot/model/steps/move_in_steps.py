@@ -1,6 +1,5 @@
 """Steps that take over the StatefulSet of a chart."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import (
     NO_EFFECT,
@@ -13,8 +12,7 @@ from etcdpilot.model.steps.step_facts import (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class TryAlias(KeepsMembership):
+class TryAlias(KeepsMembership, frozen=True):
     """Check that the DNS names of the chart's pods can be pointed at the new members."""
 
     stateful_set: str
@@ -27,8 +25,7 @@ class TryAlias(KeepsMembership):
         return "check that DNS can lead the names of the old pods to the new members"
 
 
-@dataclass(frozen=True, slots=True)
-class CopyTokenKey(KeepsMembership):
+class CopyTokenKey(KeepsMembership, frozen=True):
     """Copy the chart's key for auth tokens, so that old and new members accept the same tokens.
 
     The copy outlives the chart.
@@ -45,8 +42,7 @@ class CopyTokenKey(KeepsMembership):
         return f"copy the key for tokens from secret/{self.source} to secret/{self.target}"
 
 
-@dataclass(frozen=True, slots=True)
-class SwitchService(KeepsMembership):
+class SwitchService(KeepsMembership, frozen=True):
     """Point the chart's Service at the new members.
 
     It keeps its name and its address. Open connections stay with the old members.
@@ -63,8 +59,7 @@ class SwitchService(KeepsMembership):
         return f"lead the clients of service/{self.service} to the new members"
 
 
-@dataclass(frozen=True, slots=True)
-class RetireOldPod(StepFacts):
+class RetireOldPod(StepFacts, frozen=True):
     """Scales the StatefulSet down to `ordinal` pods, and removes the member of the last one.
 
     `member_id`: hex; empty if it has left already. `headless`: the Service in which the name of the

@@ -1,12 +1,10 @@
 """Steps on the nodes of kubeadm."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, OfMembers, Trait
 
 
-@dataclass(frozen=True, slots=True)
-class StopControlPlane(OfMembers, KeepsMembership):
+class StopControlPlane(OfMembers, KeepsMembership, frozen=True):
     """Stop Kubernetes' control plane by moving its manifests away, which outlasts a reboot."""
 
     members: tuple[str, ...]
@@ -18,8 +16,7 @@ class StopControlPlane(OfMembers, KeepsMembership):
         return f"stop kube-apiserver, controller manager and scheduler on {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class StartControlPlane(OfMembers, KeepsMembership):
+class StartControlPlane(OfMembers, KeepsMembership, frozen=True):
     """Start Kubernetes' control plane, and wait until the API servers are ready.
 
     With `ends_restore`, a restore is complete only then.
@@ -35,8 +32,7 @@ class StartControlPlane(OfMembers, KeepsMembership):
         return f"start the control plane on {listed(self.members)}, and wait for kube-apiserver"
 
 
-@dataclass(frozen=True, slots=True)
-class RenewOnNodes(KeepsMembership, HasReason):
+class RenewOnNodes(KeepsMembership, HasReason, frozen=True):
     """Renew kubeadm's certificates on its nodes.
 
     They keep their paths, subjects and SANs, and the CA keeps its key. `files` names them by

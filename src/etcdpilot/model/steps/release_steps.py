@@ -1,6 +1,5 @@
 """Steps that prepare a cluster for another release of etcd."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import (
     NO_EFFECT,
@@ -12,8 +11,7 @@ from etcdpilot.model.steps.step_facts import (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class CancelDowngrade(KeepsMembership):
+class CancelDowngrade(KeepsMembership, frozen=True):
     """End a downgrade that is no longer wanted, so that the cluster version can rise again."""
 
     traits = Trait.HARMLESS
@@ -24,8 +22,7 @@ class CancelDowngrade(KeepsMembership):
         return "cancel the downgrade of the cluster, if there is one"
 
 
-@dataclass(frozen=True, slots=True)
-class CheckOldRelease(KeepsMembership):
+class CheckOldRelease(KeepsMembership, frozen=True):
     """Check the conditions in etcd's upgrade guides for leaving a `release` before 3.4."""
 
     release: str
@@ -38,8 +35,7 @@ class CheckOldRelease(KeepsMembership):
         return f"check the conditions for an upgrade from etcd {self.release}"
 
 
-@dataclass(frozen=True, slots=True)
-class DropV2Store(KeepsMembership):
+class DropV2Store(KeepsMembership, frozen=True):
     """Delete everything in the v2 store, but only if it still has the verified `digest`.
 
     `content` describes it for the user, such as `2 keys and 1 user`.
@@ -60,8 +56,7 @@ class DropV2Store(KeepsMembership):
         return f"delete {self.content} from the v2 store"
 
 
-@dataclass(frozen=True, slots=True)
-class SaveRaftSnapshots(KeepsMembership, HasReason):
+class SaveRaftSnapshots(KeepsMembership, HasReason, frozen=True):
     """Make the members save a raft snapshot, so that a new release reads no old log entries.
 
     etcd 3.7 cannot read some log entries of 3.5, and 3.6 none of the v2 API. A member that starts
@@ -80,8 +75,7 @@ class SaveRaftSnapshots(KeepsMembership, HasReason):
         return f"let {', '.join(self.members)} save a raft snapshot"
 
 
-@dataclass(frozen=True, slots=True)
-class EnableDowngrade(KeepsMembership):
+class EnableDowngrade(KeepsMembership, frozen=True):
     """Tell etcd to lower its cluster version, so that members of this release can start."""
 
     version: str
@@ -94,8 +88,7 @@ class EnableDowngrade(KeepsMembership):
         return f"allow the cluster to downgrade to {self.version.rpartition('.')[0]}"
 
 
-@dataclass(frozen=True, slots=True)
-class CheckStoredMembership(KeepsMembership):
+class CheckStoredMembership(KeepsMembership, frozen=True):
     """Check in a snapshot of each member that its member list is right, and it has no v2 data.
 
     etcd 3.6 uses the list on the disk, where 3.5 used the one in memory, and does not start with

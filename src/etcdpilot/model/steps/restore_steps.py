@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import (
@@ -19,8 +18,7 @@ from etcdpilot.model.steps.step_facts import (
 RESCUED = "-rescued"  # ends the name of a copy of deleted files
 
 
-@dataclass(frozen=True, slots=True)
-class PrepareData(OfMembers, KeepsMembership):
+class PrepareData(OfMembers, KeepsMembership, frozen=True):
     """Unpack the snapshot `source` beside each member's old data, while the members still run."""
 
     members: tuple[str, ...]
@@ -37,8 +35,7 @@ class PrepareData(OfMembers, KeepsMembership):
         return f"unpack the snapshot on {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
+class KeepDeletedFiles(OfMember, KeepsMembership, HasReason, frozen=True):
     """Copy the deleted files that a member has open. Its stop would free them."""
 
     member: str
@@ -70,8 +67,7 @@ class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
         return f"keep {copy} of the deleted files of {self.member}"
 
 
-@dataclass(frozen=True, slots=True)
-class SwitchToRestoredCluster(HasReason):
+class SwitchToRestoredCluster(HasReason, frozen=True):
     """Stop all members together, and switch to the new identity of the cluster."""
 
     stopping: tuple[str, ...]
@@ -112,8 +108,7 @@ class SwitchToRestoredCluster(HasReason):
         return ""
 
 
-@dataclass(frozen=True, slots=True)
-class ActivateRestoredData(OfMembers, KeepsMembership):
+class ActivateRestoredData(OfMembers, KeepsMembership, frozen=True):
     """Put the unpacked data in the place of the old data, on stopped members."""
 
     members: tuple[str, ...]
@@ -129,8 +124,7 @@ class ActivateRestoredData(OfMembers, KeepsMembership):
         return f"activate the restored data of {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class ProveRestored(KeepsMembership):
+class ProveRestored(KeepsMembership, frozen=True):
     """Check reads, a write and the keys on every member. Alarms from the snapshot are disarmed."""
 
     members: tuple[str, ...]
@@ -153,8 +147,7 @@ class ProveRestored(KeepsMembership):
         return f"check the restored keys of {listed(self.members)}, and a write"
 
 
-@dataclass(frozen=True, slots=True)
-class CancelRestore(OfMembers, KeepsMembership):
+class CancelRestore(OfMembers, KeepsMembership, frozen=True):
     """Record the old identity again, and discard the unpacked snapshot, which has never served."""
 
     members: tuple[str, ...]

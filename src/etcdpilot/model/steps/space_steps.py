@@ -1,6 +1,5 @@
 """Steps that free space in the databases, and disarm alarms."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import (
     NO_EFFECT,
@@ -13,8 +12,7 @@ from etcdpilot.model.steps.step_facts import (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class CompactHistory(KeepsMembership, HasReason):
+class CompactHistory(KeepsMembership, HasReason, frozen=True):
     """Compact the key history before a revision. Only a backup has the old values afterwards."""
 
     revision: int
@@ -33,8 +31,7 @@ class CompactHistory(KeepsMembership, HasReason):
         return f"compact the history before revision {self.revision}"
 
 
-@dataclass(frozen=True, slots=True)
-class DefragmentMember(OfMember, KeepsMembership, HasReason):
+class DefragmentMember(OfMember, KeepsMembership, HasReason, frozen=True):
     """Defragment one member's database. The member answers nothing meanwhile."""
 
     member: str
@@ -52,8 +49,7 @@ class DefragmentMember(OfMember, KeepsMembership, HasReason):
         return f"defragment {self.member}"
 
 
-@dataclass(frozen=True, slots=True)
-class DisarmNoSpace(KeepsMembership):
+class DisarmNoSpace(KeepsMembership, frozen=True):
     """Disarm the alarm NOSPACE.
 
     Every member must be below its quota, or the alarm comes back with the next write.
@@ -69,8 +65,7 @@ class DisarmNoSpace(KeepsMembership):
         return f"disarm the alarm NOSPACE of {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class DisarmCorrupt(KeepsMembership):
+class DisarmCorrupt(KeepsMembership, frozen=True):
     """Disarm the alarm CORRUPT, once the members are known to have the same data."""
 
     traits = Trait.ONLY_REQUESTS
@@ -81,8 +76,7 @@ class DisarmCorrupt(KeepsMembership):
         return "disarm the alarm CORRUPT, because the members have the same data"
 
 
-@dataclass(frozen=True, slots=True)
-class ProveWrite(KeepsMembership):
+class ProveWrite(KeepsMembership, frozen=True):
     """Verifies that all members answer reads, that a write works, and that no alarm is raised."""
 
     traits = Trait.HARMLESS | Trait.ONLY_REQUESTS

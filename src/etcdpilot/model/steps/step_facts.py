@@ -4,10 +4,12 @@ They have no defaults, so the type checker asks for them when a step is added. T
 answer several of them at once, but never `effects`.
 """
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Iterable, Mapping
 from enum import Enum, Flag, auto
+from typing import ClassVar
 
+from etcdpilot.model.json_values import Tagged
 from etcdpilot.model.state.membership import Membership, MemberState
 
 # Why files are written once more after the first start: from then on members keep their data.
@@ -78,10 +80,26 @@ Effects = Mapping[DataEffect, tuple[str, ...]]  # in their order, each with its 
 NO_EFFECT: Effects = {}
 
 
-class StepFacts(ABC):
+class StepFacts(Tagged, frozen=True, forbid_unknown_fields=True):
     """The base of all steps."""
 
-    __slots__ = ()
+    # Fields that only explain the others. They are neither compared nor saved.
+    explaining: ClassVar[tuple[str, ...]] = ()
+
+    @property
+    def compared(self) -> dict[str, object]:
+        """Return the fields that tell this step from others of its class."""
+        names = (name for name in self.__struct_fields__ if name not in self.explaining)
+        return {name: getattr(self, name) for name in names}
+
+    def __eq__(self, other: object) -> bool:
+        return type(other) is type(self) and other.compared == self.compared
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash(tuple(self.compared.values()))
 
     @property
     @abstractmethod
@@ -124,11 +142,13 @@ class StepFacts(ABC):
         return self.after(before)
 
 
-class HasReason(StepFacts):
+class HasReason(StepFacts, frozen=True):
     """The base of steps whose sentence says what they do, and why."""
 
-    __slots__ = ()
-    because: str
+    @property
+    @abstractmethod
+    def because(self) -> str:
+        """Give the reason, as the end of a sentence."""
 
     @property
     @abstractmethod
@@ -148,21 +168,21 @@ class HasReason(StepFacts):
         return self.because
 
 
-class KeepsMembership(StepFacts):
+class KeepsMembership(StepFacts, frozen=True):
     """The base of steps after which the same members vote as before."""
-
-    __slots__ = ()
 
     def after(self, before: Membership) -> Membership:
         """Predict the membership after the step, which is unchanged."""
         return before
 
 
-class OfMember(StepFacts):
+class OfMember(StepFacts, frozen=True):
     """The base of steps that change the host of one member."""
 
-    __slots__ = ()
-    member: str
+    @property
+    @abstractmethod
+    def member(self) -> str:
+        """Name the member that the step acts on."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -170,10 +190,8 @@ class OfMember(StepFacts):
         return (self.member,)
 
 
-class OfMembers(StepFacts):
+class OfMembers(StepFacts, frozen=True):
     """The base of steps that change the hosts of several members."""
-
-    __slots__ = ()
 
     @property
     @abstractmethod

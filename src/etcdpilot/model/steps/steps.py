@@ -5,9 +5,8 @@ Each kind has its properties, the membership after it, the sentence that plans s
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import field, replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
@@ -54,8 +53,7 @@ from etcdpilot.model.steps.volume_steps import ChangeVolumes
 KEPT_COPY = "member.kept-"  # in a data directory: its files from before a start
 
 
-@dataclass(frozen=True, slots=True)
-class InstallBinaries(OfMembers, KeepsMembership):
+class InstallBinaries(OfMembers, KeepsMembership, frozen=True):
     """Install a release of etcd on the hosts of these members. Nothing is restarted."""
 
     members: tuple[str, ...]
@@ -68,8 +66,7 @@ class InstallBinaries(OfMembers, KeepsMembership):
         return f"install etcd {self.version} on {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class WriteFiles(OfMembers, KeepsMembership, HasReason):
+class WriteFiles(OfMembers, KeepsMembership, HasReason, frozen=True):
     """Replaces files of one or several members. Each is written under another name and then
     renamed. Starts and stops nothing."""
 
@@ -134,8 +131,7 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
         return f"configure {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class EnableServices(OfMembers, KeepsMembership):
+class EnableServices(OfMembers, KeepsMembership, frozen=True):
     """Make the services of these members start at boot."""
 
     members: tuple[str, ...]
@@ -147,8 +143,7 @@ class EnableServices(OfMembers, KeepsMembership):
         return f"enable {listed(self.members)} at boot"
 
 
-@dataclass(frozen=True, slots=True)
-class StartMembers(OfMembers):
+class StartMembers(OfMembers, frozen=True):
     """Start members all at once, because the first one of a new cluster waits for a quorum.
 
     Those that are `running` are only waited for, but the `silent` ones among them restart if they
@@ -156,9 +151,10 @@ class StartMembers(OfMembers):
     """
 
     members: tuple[str, ...]
-    running: tuple[str, ...] = field(default=(), compare=False)
-    silent: tuple[str, ...] = field(default=(), compare=False)
+    running: tuple[str, ...] = ()
+    silent: tuple[str, ...] = ()
 
+    explaining = ("running", "silent")
     traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
 
     @property
@@ -191,14 +187,14 @@ class StartMembers(OfMembers):
         return f"wait for {listed(self.running)}, which {runs} not answer{restart}"
 
 
-@dataclass(frozen=True, slots=True)
-class RestartMember(OfMember, KeepsMembership, HasReason):
+class RestartMember(OfMember, KeepsMembership, HasReason, frozen=True):
     """Restart one member, and wait until it answers again."""
 
     member: str
     because: str
-    is_change: bool = field(default=True, compare=False)  # of its configuration or release
+    is_change: bool = True  # of its configuration or release
 
+    explaining = ("is_change",)
     traits = (
         Trait.BLOCKED_BY_ALARM
         | Trait.PAUSES_MEMBER
@@ -219,14 +215,14 @@ class RestartMember(OfMember, KeepsMembership, HasReason):
         return f"restart {self.member}"
 
 
-@dataclass(frozen=True, slots=True)
-class StopMembers(OfMembers, HasReason):
+class StopMembers(OfMembers, HasReason, frozen=True):
     """Stop these members together, even if that costs the quorum."""
 
     members: tuple[str, ...]
     because: str
-    is_change: bool = field(default=False, compare=False)  # they start with a new configuration
+    is_change: bool = False  # they start with a new configuration
 
+    explaining = ("is_change",)
     traits = Trait.MAY_COST_QUORUM | Trait.PART_OF_ROTATION
 
     @property
@@ -243,8 +239,7 @@ class StopMembers(OfMembers, HasReason):
         return f"stop {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class DisableService(OfMember, HasReason):
+class DisableService(OfMember, HasReason, frozen=True):
     """Stop a member for good, and keep its service from starting at boot."""
 
     member: str
@@ -266,8 +261,7 @@ class DisableService(OfMember, HasReason):
         return f"stop and disable {self.member}"
 
 
-@dataclass(frozen=True, slots=True)
-class StopForMaintenance(DisableService):
+class StopForMaintenance(DisableService, frozen=True):
     """Stop a member, and keep it down until the user starts it again."""
 
     traits = Trait.INTERRUPTS_CLIENTS
@@ -282,8 +276,7 @@ class StopForMaintenance(DisableService):
         return f"stop {self.member} and keep it down"
 
 
-@dataclass(frozen=True, slots=True)
-class StopAndDisable(OfMembers, HasReason):
+class StopAndDisable(OfMembers, HasReason, frozen=True):
     """Stop members all at once, with their backup timers. They stay stopped after a reboot."""
 
     members: tuple[str, ...]
@@ -305,8 +298,7 @@ class StopAndDisable(OfMembers, HasReason):
         return f"stop and disable {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class RenameData(OfMembers, KeepsMembership):
+class RenameData(OfMembers, KeepsMembership, frozen=True):
     """Rename the data of a cluster that ends.
 
     `data` has the members and their directories, whose names get the ending `suffix`.
@@ -314,8 +306,9 @@ class RenameData(OfMembers, KeepsMembership):
 
     data: tuple[tuple[str, str], ...]
     suffix: str
-    wording: Wording = field(default=FOR_HOSTS, compare=False)
+    wording: Wording = FOR_HOSTS
 
+    explaining = ("wording",)
     traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
 
     @property
@@ -332,14 +325,14 @@ class RenameData(OfMembers, KeepsMembership):
         return self.wording.set_all_aside.format(members=listed(self.members), suffix=self.suffix)
 
 
-@dataclass(frozen=True, slots=True)
-class FreeHosts(OfMembers, KeepsMembership):
+class FreeHosts(OfMembers, KeepsMembership, frozen=True):
     """Removes what etcdpilot has installed on the hosts: `files` by member, and programs that are
     not used any more."""
 
     files: tuple[tuple[str, tuple[str, ...]], ...]
-    wording: Wording = field(default=FOR_HOSTS, compare=False)
+    wording: Wording = FOR_HOSTS
 
+    explaining = ("wording",)
     traits = Trait.NEEDS_NO_MEMBERS
 
     @property
@@ -357,15 +350,15 @@ class FreeHosts(OfMembers, KeepsMembership):
         return self.wording.uninstall.format(members=listed(self.members), hosts=hosts)
 
 
-@dataclass(frozen=True, slots=True)
-class MoveDataAside(OfMember, KeepsMembership, HasReason):
+class MoveDataAside(OfMember, KeepsMembership, HasReason, frozen=True):
     """Renames the data directory, with the time in its new name. Data is never deleted."""
 
     member: str
     path: str
     because: str
-    wording: Wording = field(default=FOR_HOSTS, compare=False)
+    wording: Wording = FOR_HOSTS
 
+    explaining = ("wording",)
     traits = Trait.NONE
 
     @property
@@ -382,8 +375,7 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
         return self.wording.set_aside_title.format(member=self.member)
 
 
-@dataclass(frozen=True, slots=True)
-class KeepCopy(OfMember, KeepsMembership, HasReason):
+class KeepCopy(OfMember, KeepsMembership, HasReason, frozen=True):
     """Copies the files of a member that is down, because its start may overwrite them."""
 
     member: str
@@ -410,8 +402,7 @@ class KeepCopy(OfMember, KeepsMembership, HasReason):
         return f"keep a copy of the data of {self.member} in {self.place}"
 
 
-@dataclass(frozen=True, slots=True)
-class MoveData(OfMember, HasReason):
+class MoveData(OfMember, HasReason, frozen=True):
     """Stops the member and moves its data to another path on its host. A later step starts it."""
 
     member: str
@@ -435,8 +426,7 @@ class MoveData(OfMember, HasReason):
         return f"stop {self.member} and move its data from {self.before} to {self.path}"
 
 
-@dataclass(frozen=True, slots=True)
-class SaveSnapshot(KeepsMembership, HasReason):
+class SaveSnapshot(KeepsMembership, HasReason, frozen=True):
     """Saves a verified snapshot in the stores, before a step that cannot be undone, or after the
     CAs were replaced."""
 

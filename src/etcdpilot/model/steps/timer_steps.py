@@ -1,12 +1,10 @@
 """Steps for the timers that take backups on the members' hosts."""
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.step_facts import NO_EFFECT, KeepsMembership, OfMembers, Trait
 
 
-@dataclass(frozen=True, slots=True)
-class StartTimers(OfMembers, KeepsMembership):
+class StartTimers(OfMembers, KeepsMembership, frozen=True):
     """Start the backup timers, and enable them at boot. Their units were written before."""
 
     members: tuple[str, ...]
@@ -20,8 +18,7 @@ class StartTimers(OfMembers, KeepsMembership):
         return f"start {self.timer} on {listed(self.members)}"
 
 
-@dataclass(frozen=True, slots=True)
-class StopTimers(OfMembers, KeepsMembership):
+class StopTimers(OfMembers, KeepsMembership, frozen=True):
     """Stop the backup timers for good. What they have saved stays."""
 
     members: tuple[str, ...]

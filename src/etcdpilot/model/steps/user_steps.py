@@ -3,9 +3,6 @@
 They contain no passwords.
 """
 
-from dataclasses import field
-
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import AuthSpec, Grant, Login
 from etcdpilot.model.state.membership import Membership, MemberState
@@ -22,8 +19,7 @@ from etcdpilot.model.steps.step_facts import (
 OF_AUTH = Trait.NEEDS_MAJORITY | Trait.FOLLOWS_AUTH
 
 
-@dataclass(frozen=True, slots=True)
-class SaveRole(KeepsMembership):
+class SaveRole(KeepsMembership, frozen=True):
     """Create a role, or change what it permits. `ends`: the users that lose something."""
 
     role: str
@@ -51,8 +47,7 @@ class SaveRole(KeepsMembership):
         return f"{what}: {'; '.join(parts)}{whose}" if parts else what
 
 
-@dataclass(frozen=True, slots=True)
-class SaveUser(KeepsMembership):
+class SaveUser(KeepsMembership, frozen=True):
     """Create a user, or change its roles or its login. `login`: None if it stays.
 
     `ends_password`: a password that it may have now does not work afterwards.
@@ -63,8 +58,9 @@ class SaveUser(KeepsMembership):
     login: Login | None
     grants: tuple[str, ...]
     revokes: tuple[str, ...]
-    ends_password: bool = field(default=False, compare=False)
+    ends_password: bool = False
 
+    explaining = ("ends_password",)
     hosts = ()
     effects = NO_EFFECT
 
@@ -95,8 +91,7 @@ def roles(role_names: tuple[str, ...]) -> str:
     return f"{'role' if len(role_names) == 1 else 'roles'} {names(role_names)}"
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveUser(KeepsMembership):
+class RemoveUser(KeepsMembership, frozen=True):
     """Delete a user. `ends` names the clients and certificates that lose their access."""
 
     user: str
@@ -111,8 +106,7 @@ class RemoveUser(KeepsMembership):
         return f"remove the user {quoted(self.user)}, which ends the access of {whose}"
 
 
-@dataclass(frozen=True, slots=True)
-class RemoveRole(KeepsMembership):
+class RemoveRole(KeepsMembership, frozen=True):
     """Delete a role. `ends` names the users that had it."""
 
     role: str
@@ -131,8 +125,7 @@ class RemoveRole(KeepsMembership):
         return f"{what}, which was used by {names(self.ends)}" if self.ends else what
 
 
-@dataclass(frozen=True, slots=True)
-class EnableAuthentication(KeepsMembership):
+class EnableAuthentication(KeepsMembership, frozen=True):
     """Enable authentication, and disable it again if that locks anybody out.
 
     etcdpilot, all users with passwords and all `programs` must still be able to use the cluster.
@@ -149,8 +142,7 @@ class EnableAuthentication(KeepsMembership):
         return f"{what}, and check the access of {listed(self.programs)}" if self.programs else what
 
 
-@dataclass(frozen=True, slots=True)
-class DisableAuthentication(KeepsMembership):
+class DisableAuthentication(KeepsMembership, frozen=True):
     """Disable authentication, so that every client can read and write all keys."""
 
     traits = OF_AUTH
@@ -161,8 +153,7 @@ class DisableAuthentication(KeepsMembership):
         return "disable authentication: every client can read and write all keys"
 
 
-@dataclass(frozen=True, slots=True)
-class SetRootPassword(KeepsMembership):
+class SetRootPassword(KeepsMembership, frozen=True):
     """Set a new password for root. If we cannot log in, the member `through` restarts for it."""
 
     through: str = ""
@@ -188,8 +179,7 @@ class SetRootPassword(KeepsMembership):
         return f"set a new password for root{how}"
 
 
-@dataclass(frozen=True, slots=True)
-class StartWithoutLogin(OfMembers):
+class StartWithoutLogin(OfMembers, frozen=True):
     """Start members while root's password is unknown. A refused login counts as an answer."""
 
     members: tuple[str, ...]

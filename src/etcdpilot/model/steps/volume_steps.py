@@ -3,7 +3,6 @@
 from enum import Enum
 from typing import assert_never
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import DataEffect, Effects, OfMembers, Trait
@@ -69,8 +68,7 @@ JOINING = {
 STATE_AFTER = JOINING | {VolumeAction.RECREATE: MemberState.VOTING}
 
 
-@dataclass(frozen=True, slots=True)
-class ChangeVolumes(OfMembers):
+class ChangeVolumes(OfMembers, frozen=True):
     """Take one action of a rebuild or rejoin on members that somebody else runs.
 
     A chart's scripts change the member list at any time, so each action checks it by itself.

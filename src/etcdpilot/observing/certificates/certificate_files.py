@@ -2,9 +2,10 @@
 
 import stat
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.pem_files import clean_pem, read_pem
 from etcdpilot.files.user_files import read_bytes
@@ -18,8 +19,7 @@ from etcdpilot.pki.keys import load_key, public_key_digest
 from etcdpilot.pki.remedies import IssuedBy
 
 
-@dataclass(frozen=True, slots=True)
-class ExpectedCertificate:
+class ExpectedCertificate(Struct, frozen=True):
     """What a file is checked against. What is not given is looked for, or not checked."""
 
     trusted: Path | None = None
@@ -29,8 +29,7 @@ class ExpectedCertificate:
     sources: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class CheckedFile:
+class CheckedFile(Struct, frozen=True):
     """The certificates of one file in order, and what is wrong with them."""
 
     file: Path

@@ -4,12 +4,13 @@ too, so only their dates are read."""
 
 import os
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec import kubeadm
@@ -24,8 +25,7 @@ from etcdpilot.observing.installed.dated_certificates import certificates_in
 MISSING = Unknown("It is missing.")
 
 
-@dataclass(frozen=True, slots=True)
-class CertificatesHere:
+class CertificatesHere(Struct, frozen=True):
     """Those of one machine. `of_consumers` may also be for other clusters."""
 
     place: str

@@ -3,10 +3,11 @@
 import errno
 import os
 import stat
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.state.recorded_state import ClientCopy, IssuedClient
@@ -18,8 +19,7 @@ from etcdpilot.state.records import CLIENT_CA, SERIALS
 LARGEST = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class SeenClient:
+class SeenClient(Struct, frozen=True):
     record: IssuedClient  # corrected by what its files show
     facts: CertificateFacts | None  # None: its certificate is not where it was written
     other: CertificateFacts | None = None  # what lies there in its place

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 from etcdpilot.drivers.registry import driver_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE

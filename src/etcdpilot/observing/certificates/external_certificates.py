@@ -4,7 +4,7 @@ machines that can be read. No member has to answer."""
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials

@@ -6,7 +6,7 @@ import hashlib
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from pathlib import Path
 

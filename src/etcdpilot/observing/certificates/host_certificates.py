@@ -1,10 +1,11 @@
 """Collects the certificates in files of the hosts. Keys are not read, only their digests."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA
@@ -44,8 +45,7 @@ PURPOSES = {"server_cert": Purpose.SERVER, "peer_cert": Purpose.PEER}
 Shown = dict[tuple[str, str], CertificateFacts]  # what listeners show, by member and purpose
 
 
-@dataclass(frozen=True, slots=True)
-class CertificateInput:
+class CertificateInput(Struct, frozen=True):
     wanted: ClusterSpec
     state: StateFolder
     recorded: RecordedState

@@ -3,7 +3,7 @@ may still use. etcd does not tell which certificate a client shows, so only a pe
 
 import os
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.certificates import Purpose

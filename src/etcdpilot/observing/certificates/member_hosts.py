@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import ClusterHosts

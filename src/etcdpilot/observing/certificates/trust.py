@@ -5,9 +5,11 @@ old or new, must accept every certificate, old or new.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from copy import replace
 from itertools import product
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.errors import SpecError
@@ -26,8 +28,7 @@ CHECKED = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Side:
+class Side(Struct, frozen=True):
     """One file that is in use, or will be."""
 
     whose: str

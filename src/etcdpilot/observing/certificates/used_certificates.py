@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNTRUSTED_CERTIFICATE

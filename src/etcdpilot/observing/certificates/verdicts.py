@@ -2,10 +2,9 @@
 here, without I/O."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE
 from etcdpilot.model.facts import Fix
@@ -18,8 +17,7 @@ from etcdpilot.model.reports.certificate_rows import (
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
 
 
-@dataclass(frozen=True, slots=True)
-class CollectedCertificate(CertificateRow):
+class CollectedCertificate(CertificateRow, frozen=True):
     """A row before it is judged. Its `findings` are those that no rule can see, such as a missing
     file, and `trusted` is only needed if `use` has no chain."""
 

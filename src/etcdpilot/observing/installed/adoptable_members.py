@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from etcdpilot.hosts.foreign import static_pods

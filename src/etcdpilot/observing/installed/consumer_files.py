@@ -1,7 +1,7 @@
 """Reads the settings and certificates of programs that use the cluster, on their hosts."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.drivers.host_facts import certificates

@@ -3,7 +3,7 @@
 import json
 import re
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.model.errors import HostFailed

@@ -1,7 +1,7 @@
 """Reads a member as it will be once its files are edited."""
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Any, cast
 
 from etcdpilot.model.edits import FileEdit, MemberEdit

@@ -6,7 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.foreign.this_machine import ANCESTORS, ETCD_NAME, VARIABLES
 from etcdpilot.model.state.installed import MachineAccess

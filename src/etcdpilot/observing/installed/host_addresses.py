@@ -7,8 +7,9 @@ would not show that, because two members with the default options have the same 
 
 from collections.abc import Sequence
 
+from msgspec import Struct
+
 from etcdpilot.hosts.connection.route_hints import resolve
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.spec.containers import PortBinding
 from etcdpilot.observing.installed.consumers import is_here
@@ -17,8 +18,7 @@ from etcdpilot.observing.installed.routes import Address
 ALL_INTERFACES = ("", "0.0.0.0", "::")
 
 
-@dataclass(frozen=True, slots=True)
-class HostAddresses:
+class HostAddresses(Struct, frozen=True):
     """Holds the addresses of a host, as this machine and the host itself know them."""
 
     login: str  # to which SSH has connected; empty behind a jump host or a proxy

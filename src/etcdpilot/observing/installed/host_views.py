@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from itertools import product
 
 from etcdpilot.hosts.scripts.failed_start_scripts import TLS_FILES

@@ -5,10 +5,10 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from itertools import pairwise
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 from etcdpilot.observing.installed.etcd_processes import is_etcd, log_file, options_of_process

@@ -4,7 +4,7 @@ They are only shown. Nothing that is found here becomes a member, so no command 
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.scripts.script_output import Answers, answers
 from etcdpilot.model.errors import HostFailed

@@ -4,7 +4,7 @@ it, and only its own options say where they are."""
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts

@@ -2,9 +2,10 @@
 
 from collections.abc import Sequence
 
+from msgspec import Struct
+
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.dialer import NOWHERE
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.spec.containers import PortBinding
 from etcdpilot.model.state.installed import InstalledMember
@@ -13,8 +14,7 @@ from etcdpilot.observing.installed.own_machine import client_url, web_urls
 Address = tuple[str, int]
 
 
-@dataclass(frozen=True, slots=True)
-class Route:
+class Route(Struct, frozen=True):
     """`grpc`, `http`: where to connect on that machine."""
 
     machine: str

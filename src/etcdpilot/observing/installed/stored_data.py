@@ -2,7 +2,7 @@
 
 import asyncio
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts

@@ -8,7 +8,7 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.foreign.supervisord import STATUS, with_status
 from etcdpilot.hosts.scripts.programs import NOT_OF_ROOT

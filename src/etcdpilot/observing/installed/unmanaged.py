@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.scripts.programs import NOT_OF_ROOT
 from etcdpilot.model.advice import Command, Placeholder, Word

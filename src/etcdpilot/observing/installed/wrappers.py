@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 
 from etcdpilot.lint.shell import ESCAPED, Scanner

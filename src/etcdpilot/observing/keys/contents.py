@@ -7,7 +7,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from itertools import islice
 from typing import TYPE_CHECKING
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from dataclasses import dataclass
 from hashlib import blake2b
 from math import inf
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, Unsupported
@@ -28,8 +29,7 @@ ROOT = "root"
 OWN = b"/etcdpilot/"  # keys that a health check writes and deletes
 
 
-@dataclass(frozen=True, slots=True)
-class Comparison:
+class Comparison(Struct, frozen=True):
     keys: int
     leases: int
     users: int

@@ -15,12 +15,12 @@ from functools import partial, reduce
 from typing import TYPE_CHECKING
 
 from google_crc32c import extend
+from msgspec import Struct
 
 from etcdpilot.etcd.api.range_pages import FIRST_PAGE, PAGE_BYTES, Pager
 from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
 from etcdpilot.model.etcd.comparison import (
@@ -55,8 +55,7 @@ COMPACTIONS = 5  # in a row, each of which takes away the revision that was just
 NUMBERS = struct.Struct("<6q")
 
 
-@dataclass(frozen=True, slots=True)
-class AnsweringMember:
+class AnsweringMember(Struct, frozen=True):
     """A member that answers. `client` talks only to this one."""
 
     client: CoreClient

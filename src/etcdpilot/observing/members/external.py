@@ -3,14 +3,15 @@
 import asyncio
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, Unavailable
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberEntry, MemberList, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
@@ -27,8 +28,7 @@ from etcdpilot.observing.members.entrances import (
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, SILENT, ask, entries_in
 
 
-@dataclass(frozen=True, slots=True)
-class DiscoveredCluster:
+class DiscoveredCluster(Struct, frozen=True):
     """Holds the members that were found behind some endpoints, and how each is reached.
 
     `endpoints` has no member that never started: it has no URL yet, and is only listed. A load

@@ -6,15 +6,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.transport.dialer import answer_to, client_hello, is_opaque
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import Inquiry, MemberEvidence, MemberMetrics
 from etcdpilot.model.state.member_state import Port
@@ -67,8 +68,7 @@ async def inquire(
     return Inquiry(await inquirer.explain(silent, first.members, metrics), entrances)
 
 
-@dataclass(frozen=True, slots=True)
-class Inquirer:
+class Inquirer(Struct, frozen=True):
     """Finds out why members give no status, for `status`, plans and `doctor`."""
 
     connection: ClusterConnection

@@ -5,7 +5,7 @@ Its peer port still tells who it is.
 """
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection

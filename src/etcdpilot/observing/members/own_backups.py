@@ -8,7 +8,7 @@ compaction.
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.etcd.errors import Compacted, Denied

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import ALONE, Digests, Effort, outliers_in
@@ -22,8 +23,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import Roster
 
 
-@dataclass(frozen=True, slots=True)
-class AskedMembers:
+class AskedMembers(Struct, frozen=True):
     """Holds the voters, and the way to each listed member that has answered, also to learners."""
 
     voters: Voters

@@ -6,7 +6,8 @@ import posixpath
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
@@ -15,7 +16,6 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import SECRET
 from etcdpilot.kube.objects import name_of, part
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CLIENT_AUTH

@@ -6,11 +6,12 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
+from msgspec import Struct
+
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
 from etcdpilot.kube.interface import POD, SERVICE, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import annotations_of, items, name_of, owner_of, part, selector_text
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
@@ -20,8 +21,7 @@ OF_SERVER = re.compile(r"(listen|advertise)[-_]client[-_]urls", re.IGNORECASE)
 MOST_SHOWN = 8
 
 
-@dataclass(frozen=True, slots=True)
-class PodGroup:
+class PodGroup(Struct, frozen=True):
     """`pods` includes those that `stateful_set` should have and lacks. They have no `uid`."""
 
     selector: str

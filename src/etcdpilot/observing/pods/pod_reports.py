@@ -6,7 +6,7 @@ import asyncio
 import math
 import re
 from collections.abc import Awaitable, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 from etcdpilot.kube.client import KubeApi

@@ -12,11 +12,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 
+from msgspec import Struct
+
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import CONFIG_MAP, SECRET, KubeKind, KubeObject
 from etcdpilot.kube.objects import items, name_of, part
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec import bitnami
 from etcdpilot.model.spec.logins import HostArgument
@@ -35,8 +36,7 @@ OF_LOGIN = re.compile("ROOT_PASSWORD|ETCDCTL_(USER|CERT)|ETCD_CLIENT_CERT_AUTH")
 OF_PASSWORD = re.compile(r"ETCD.*|ROOT_PASSWORD")
 
 
-@dataclass(frozen=True, slots=True)
-class StoredValue:
+class StoredValue(Struct, frozen=True):
     """One key of a Secret or a ConfigMap."""
 
     kind: KubeKind

@@ -10,6 +10,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from msgspec import Struct
+
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.auto_tls import is_for_every_address
 from etcdpilot.etcd.transport.dialer import certified_name, opening_seconds
@@ -17,7 +19,6 @@ from etcdpilot.etcd.transport.tls_context import readable
 from etcdpilot.etcd.transport.tls_files import read_client_files
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.libs import pem
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.certificates import CLIENT_AUTH
@@ -38,16 +39,14 @@ ALERT_RECORD = b"\x15\x03"
 NOT_A_TLS_CLIENT = b"to an HTTPS server"
 
 
-@dataclass(frozen=True, slots=True)
-class ClientPair:
+class ClientPair(Struct, frozen=True):
     """The files of a client certificate and its key."""
 
     certificate: Path
     key: Path
 
 
-@dataclass(frozen=True, slots=True)
-class HandshakeTarget:
+class HandshakeTarget(Struct, frozen=True):
     """Where to connect, and with which certificate."""
 
     url: str

@@ -12,12 +12,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.connection.tunnels import CONNECTION_LOST
 from etcdpilot.hosts.member_routes import is_refusal
 from etcdpilot.hosts.setup import measurements
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 
@@ -34,8 +35,7 @@ Probe = Callable[[str, int, float], Awaitable[str | None]]
 Place = tuple[str, int]
 
 
-@dataclass(frozen=True, slots=True)
-class ProbedPorts:
+class ProbedPorts(Struct, frozen=True):
     """The result of probing a member's ports from one machine.
 
     `blocked` has each blocked port with the reason. `is_checked` is false if a probe could not run.

@@ -2,7 +2,7 @@
 
 import ssl
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint

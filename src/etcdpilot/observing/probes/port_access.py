@@ -10,9 +10,11 @@ import re
 import socket
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from itertools import takewhile
+
+from msgspec import Struct
 
 from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -20,7 +22,6 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.hosts.setup.measurements import FIREWALL, KNOCK, measured
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
@@ -45,8 +46,7 @@ HEAD_START_SECONDS, QUICK_SECONDS, KNOCK_SECONDS, SCRIPT_SECONDS = 0.1, 0.3, 2.0
 Knock = Callable[[MemberUrl, float], Awaitable[bool | None]]
 
 
-@dataclass(frozen=True, slots=True)
-class AdvertisedPort:
+class AdvertisedPort(Struct, frozen=True):
     member: str
     url: MemberUrl
     run: RunScript  # on its host
@@ -60,8 +60,7 @@ class AdvertisedPort:
     container_pid: int = 0  # if it has a network of its own
 
 
-@dataclass(frozen=True, slots=True)
-class PortSockets:
+class PortSockets(Struct, frozen=True):
     listeners: frozenset[str] = frozenset()  # their inodes; none if they could not be read
     has_remote_clients: bool = False
     has_local_clients: bool = False

@@ -7,14 +7,15 @@ import asyncio
 import json
 import ssl
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, context_for, get
 from etcdpilot.etcd.transport.dialer import is_opaque
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
@@ -26,8 +27,7 @@ ACCEPT_SECONDS = 0.5
 NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # OpenSSL's names
 
 
-@dataclass(frozen=True, slots=True)
-class PeerAnswer:
+class PeerAnswer(Struct, frozen=True):
     """Only `port` is known if the member refuses our certificate. `members`: its member list."""
 
     url: str = ""

@@ -6,7 +6,7 @@ signature is checked here. OpenSSL then trusts only this one, and checks its nam
 
 import asyncio
 import ssl
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials

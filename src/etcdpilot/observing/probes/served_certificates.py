@@ -4,11 +4,12 @@ import asyncio
 import ssl
 from collections.abc import Iterator, Sequence
 
+from msgspec import Struct
+
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint, is_endpoint
 from etcdpilot.etcd.transport.dialer import certified_name, only_accepts, opening_seconds
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
@@ -23,8 +24,7 @@ SILENT = Unknown("does not answer")
 Chain = Known[tuple[bytes, ...]] | Unknown
 
 
-@dataclass(frozen=True, slots=True)
-class MemberPort:
+class MemberPort(Struct, frozen=True):
     """A port with TLS. `hosts`: what its certificate must cover."""
 
     member: str

@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.reports.peers import OpenConnections
 
 PROC = Path("/proc")
@@ -19,8 +20,7 @@ MOST_FILES = re.compile(r"^Max open files +(\d+)", re.MULTILINE)
 ANY_ADDRESS = ("0.0.0.0", "::")
 
 
-@dataclass(frozen=True, slots=True)
-class TcpSocket:
+class TcpSocket(Struct, frozen=True):
     host: str
     port: int
     remote_host: str

@@ -3,12 +3,13 @@
 import re
 from collections.abc import Iterable
 
+from msgspec import Struct
+
 from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.entry import Outlook as Outlook
 from etcdpilot.catalog.lookup import LONGEST as LONGEST
 from etcdpilot.catalog.lookup import recognise
 from etcdpilot.libs.log_formats import Envelope, fields_of, message_of, parse_record
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.starts import StartFault
@@ -22,8 +23,7 @@ def for_member(todo: Advice, name: str) -> Advice:
     return todo and Remedy(todo).replacing(lambda each: own if each == general else each)
 
 
-@dataclass(frozen=True, slots=True)
-class FailureCause:
+class FailureCause(Struct, frozen=True):
     """Why a member does not work. `sentence` has no full stop, and is empty if nothing is known."""
 
     sentence: str = ""

@@ -8,12 +8,14 @@ import posixpath
 import re
 import stat
 from collections.abc import Container, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from functools import partial
 from io import BytesIO
 from itertools import pairwise
 
 from google_crc32c import value as crc32c
+from msgspec import Struct
 
 from etcdpilot.hosts.data_directory.data import INDEXED, indexes
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK
@@ -153,8 +155,7 @@ class WalReading:
         return [each for log in self.files for each in log.snapshots if each[1]]
 
 
-@dataclass(frozen=True, slots=True)
-class RaftSnapshot:
+class RaftSnapshot(Struct, frozen=True):
     """The newest sound .snap file, after which etcd reads the WAL. Without one, it reads all."""
 
     index: int = 0

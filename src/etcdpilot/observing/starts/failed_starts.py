@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from functools import partial
 from itertools import zip_longest

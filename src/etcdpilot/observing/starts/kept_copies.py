@@ -3,10 +3,12 @@
 import re
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.hosts.data_directory.data_download import KEPT
 from etcdpilot.hosts.data_directory.data_files import download
@@ -37,8 +39,7 @@ DATABASE = re.compile(r"\.?db($|[._~-])")
 DEFAULT_PEER_URL = "http://localhost:2380"
 
 
-@dataclass(frozen=True, slots=True)
-class DataOwner:
+class DataOwner(Struct, frozen=True):
     """Whose data it is: the IDs in its WAL, and the members in its database."""
 
     member_id: str = ""

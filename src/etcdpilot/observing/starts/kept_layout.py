@@ -6,8 +6,10 @@ import posixpath
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import UTC, datetime
+
+from msgspec import Struct
 
 from etcdpilot.hosts.data_directory.kept_folders import DiskEntry, DiskFolder, DiskSurvey
 from etcdpilot.model.reports.kept_copies import SET_ASIDE
@@ -31,8 +33,7 @@ REASONS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class KeptFiles:
+class KeptFiles(Struct, frozen=True):
     """The files of what may be a copy. `parts`: the real paths that hold nothing else."""
 
     path: str

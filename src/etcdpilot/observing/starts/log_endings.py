@@ -4,7 +4,8 @@ may the beginning of the next run."""
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from etcdpilot.libs.log_formats import unwrap

@@ -6,7 +6,7 @@ import json
 import posixpath
 import stat
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import Answers, complete_answers, pairs_in

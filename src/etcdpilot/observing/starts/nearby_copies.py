@@ -1,7 +1,7 @@
 """Reads how the data of a working member began, and the same of the copies beside it."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from etcdpilot.hosts.scripts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript

@@ -7,7 +7,7 @@ server/etcdserver/api/membership of etcd.
 
 import json
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from etcdpilot.libs.snapshot.bbolt import Corrupt

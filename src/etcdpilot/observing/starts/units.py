@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.systemd_failures import failure_in
 from etcdpilot.model.etcd.etcd_values import nanoseconds, why_not_meant

@@ -6,7 +6,7 @@ the file would take a change back. This also recognizes an old file with new edi
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.model.state.generations import AppliedFile, Authorship, SettingChange, Settings

@@ -6,11 +6,12 @@ A restore, a rebuild or `destroy` gives up all copies at once, which needs a `Cl
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 from typing import assert_never
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
@@ -41,8 +42,7 @@ WORKING = (MemberState.VOTING, MemberState.LEARNING)
 NOT_COMPARED = "it could not be compared with the other members, whose leader may overwrite it"
 
 
-@dataclass(frozen=True, slots=True)
-class AffectedMembers:
+class AffectedMembers(Struct, frozen=True):
     """Names the members whose data a plan touches."""
 
     starting: frozenset[str] = frozenset()  # that were down, with the data that they have now

@@ -1,7 +1,7 @@
 """Checks data directories. Data is never deleted, and a member only starts with its own."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit

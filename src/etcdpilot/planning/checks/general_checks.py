@@ -7,10 +7,11 @@ steps and on the state of the cluster belongs in `CHECKS`, so that no planner ca
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from typing import Literal
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership
@@ -88,8 +89,7 @@ OptOuts = Mapping[CheckName, str]
 EVERY_PLAN = None
 
 
-@dataclass(frozen=True, slots=True)
-class GeneralCheck:
+class GeneralCheck(Struct, frozen=True):
     """A safety check that runs for each plan in which a step has one of the `traits`."""
 
     name: CheckName

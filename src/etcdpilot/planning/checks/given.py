@@ -1,7 +1,7 @@
 """Refuses given certificates with which the cluster would not work."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.libs.pem_text import mentions_key

@@ -4,7 +4,7 @@ Another release of etcdpilot may write them differently. They restart nobody, an
 rest of the plan.
 """
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.files import FileSpec, Text

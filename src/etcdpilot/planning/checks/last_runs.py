@@ -5,7 +5,7 @@ checks, because a new release may reject or damage the data.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import available, option, translated

@@ -1,7 +1,7 @@
 """Refuses to add or promote a learner if etcd cannot do that."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.learners import (

@@ -6,7 +6,7 @@ until a member restarts.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy

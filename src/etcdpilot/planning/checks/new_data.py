@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.code_names import DATABASE_FULL
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -24,8 +25,7 @@ from etcdpilot.model.units import size
 DataCheck = Literal["release", "peer URLs", "clients", "quota", "authentication"]
 
 
-@dataclass(frozen=True, slots=True)
-class NewMember:
+class NewMember(Struct, frozen=True):
     """Describes a member that begins with the new data."""
 
     name: str
@@ -34,8 +34,7 @@ class NewMember:
     quota: int  # in bytes; 0 or less if it has none
 
 
-@dataclass(frozen=True, slots=True)
-class NewData:
+class NewData(Struct, frozen=True):
     """Holds the snapshot of a restore or a rebuild, and what is known of those who get it."""
 
     source: RestoreSource

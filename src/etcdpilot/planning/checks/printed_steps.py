@@ -1,6 +1,6 @@
 """Checks the manual steps in refusals and warnings against the cluster that was observed."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import Plan, PlanningInput

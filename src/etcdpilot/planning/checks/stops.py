@@ -5,9 +5,10 @@ can still be replaced or removed, because a quorum then has its writes.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.deleted_files import DEADLINE
 from etcdpilot.model.member_refs import plain_name
@@ -24,8 +25,7 @@ DELETED = (
 WAY_OUT = Remedy(DEADLINE, "See how to save its keys:", Command("doctor"))
 
 
-@dataclass(frozen=True, slots=True)
-class PerishableData:
+class PerishableData(Struct, frozen=True):
     """A member's data that exists only as long as the member runs."""
 
     member: str

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import combinations, count
 
+from msgspec import Struct
+
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import Refused
@@ -29,8 +30,7 @@ DEFAULT_TOKEN = "etcd-cluster"
 OF_ALL = ("initial-cluster", "initial-cluster-token")
 
 
-@dataclass(frozen=True, slots=True)
-class AdoptionCandidate:
+class AdoptionCandidate(Struct, frozen=True):
     """A member whose host was read. `start` is only read if it gives no `status`."""
 
     member: InstalledMember
@@ -63,16 +63,14 @@ class AdoptionCandidate:
         return max(self.data.applied, self.data.logged)
 
 
-@dataclass(frozen=True, slots=True)
-class MissingHost:
+class MissingHost(Struct, frozen=True):
     """A host that the user has named, and on which no etcd could be read."""
 
     login: HostArgument
     why: str
 
 
-@dataclass(frozen=True, slots=True)
-class AdoptedMember:
+class AdoptedMember(Struct, frozen=True):
     """An entry of the member list. Without a `reading`, `why` says what is known of its host."""
 
     entry: MemberEntry
@@ -81,8 +79,7 @@ class AdoptedMember:
     why: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class FoundIdentity:
+class FoundIdentity(Struct, frozen=True):
     cluster_id: str
     members: tuple[AdoptedMember, ...]
     doubt: str = ""  # what could not be read

@@ -1,7 +1,7 @@
 """Recognizes members whose machines have new addresses, and says what follows an adoption."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 
 from etcdpilot.model.addresses import MemberUrl, bracketed, is_address

@@ -1,7 +1,7 @@
 """Plans `apply`: compares the desired and the observed state."""
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.model.advice import Advice

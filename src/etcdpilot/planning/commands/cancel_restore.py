@@ -8,7 +8,7 @@ the middle of the restore, which can then be finished or cancelled.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known

@@ -2,7 +2,7 @@
 its pods leave. The old members are the `former` ones of the cluster."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy

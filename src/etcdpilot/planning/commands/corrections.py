@@ -6,7 +6,7 @@ time. What is left is planned after a new look, because an edit can change how a
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct

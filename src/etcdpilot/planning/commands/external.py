@@ -3,7 +3,7 @@ hosts."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.rewording import for_external_cluster

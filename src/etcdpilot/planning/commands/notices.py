@@ -7,7 +7,7 @@ when it has lasted. A deadline is sent at once, and repeated as it nears.
 import re
 import zlib
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import UNSELECTED, Advice, Command, Remedy, rendered

@@ -1,7 +1,9 @@
 """Checks whether a cluster has lost its majority for good, and which members still have data."""
 
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
@@ -24,8 +26,7 @@ from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import deleted_volumes
 
 
-@dataclass(frozen=True, slots=True)
-class Survivors:
+class Survivors(Struct, frozen=True):
     """Names the members that still have data, by whether they run."""
 
     running: tuple[str, ...]

@@ -5,7 +5,7 @@ data is not changed. Another plan, once they answer, is for the programs that us
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from itertools import takewhile
 
 from etcdpilot.model.advice import Command, Remedy, mention

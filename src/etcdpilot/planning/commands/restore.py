@@ -23,7 +23,7 @@ Nothing can be known of a majority that returns later, or that this machine cann
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput

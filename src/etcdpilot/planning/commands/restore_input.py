@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA, QUOTA_OPTION
@@ -16,8 +16,7 @@ from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.consumer_settings import patroni_identity
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RestoreInput(PlanningInput):
+class RestoreInput(PlanningInput, frozen=True, kw_only=True):
     """Adds the restore that is planned to the planner's usual input."""
 
     restore: Restore

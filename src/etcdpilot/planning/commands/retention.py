@@ -1,9 +1,10 @@
 """Decides which backups to keep."""
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import dropwhile, pairwise, takewhile
+
+from msgspec import Struct
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 from etcdpilot.model.spec.backups import CLOCK_JUMP
@@ -14,8 +15,7 @@ HOUR = timedelta(hours=1)
 CHEAP_BYTES, READ_PER_FREED = 1 << 30, 4
 
 
-@dataclass(frozen=True, slots=True)
-class Kept:
+class Kept(Struct, frozen=True):
     """A backup that is kept, and the reasons: `last`, `daily`, …"""
 
     manifest: Manifest

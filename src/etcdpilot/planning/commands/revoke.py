@@ -6,7 +6,8 @@ member that still accepts it, and taking its access never waits for a restart.
 
 from collections.abc import Iterator
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.revocations import RevocationList
@@ -22,8 +23,7 @@ from etcdpilot.planning.converge.watches import watch_warnings, with_watches_end
 ROTATE = Command("pki rotate-ca")
 
 
-@dataclass(frozen=True, slots=True)
-class SelectedCertificates:
+class SelectedCertificates(Struct, frozen=True):
     """The unexpired certificates of one name, by what `pki revoke` does with them."""
 
     name: str

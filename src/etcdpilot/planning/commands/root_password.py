@@ -6,7 +6,7 @@ data is replaced, and authentication stays enabled all the time.
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal

@@ -10,7 +10,7 @@ of an older copy of the state were replaced.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy

@@ -5,10 +5,11 @@ and after it has handed over, and not while another member is down, joining or b
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.etcd import space
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
@@ -42,8 +43,7 @@ ROOM_FACTOR = 1.1
 ROOM_LEFT = 64 * MIB  # the log preallocates its files
 
 
-@dataclass(frozen=True, slots=True)
-class Worth:
+class Worth(Struct, frozen=True):
     """How much free space in a database justifies defragmentation; both values must be reached.
 
     `share`: of the database's size, from 0 to 1. `bytes`: the free space. Without both, it is

@@ -5,7 +5,7 @@ wait for `apply`.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec

@@ -4,7 +4,8 @@ No key is deleted before the user has asked for it, and before its present value
 in an export. A backup with all v2 keys is taken first.
 """
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import V2Content
 from etcdpilot.model.etcd.v2_summary import digest_of, summary
@@ -19,8 +20,7 @@ EXPORT = "v2-keys.jsonl"
 NAMED = 5  # keys in a message
 
 
-@dataclass(frozen=True, slots=True)
-class V2Terms:
+class V2Terms(Struct, frozen=True):
     """`upgrade`: the user's command, without its options for the v2 store. `drop`: the user has
     asked to delete it. `export`: the path of an export of it."""
 
@@ -29,8 +29,7 @@ class V2Terms:
     export: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class V2Copies:
+class V2Copies(Struct, frozen=True):
     """The v2 keys whose present value is `not_in_v3`, and those of them that are `nowhere`: not in
     the export either."""
 

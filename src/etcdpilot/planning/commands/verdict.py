@@ -1,7 +1,7 @@
 """Judges the state in which a change has left the cluster."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy

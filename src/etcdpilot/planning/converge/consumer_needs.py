@@ -5,7 +5,7 @@ Patroni needs a restart, APISIX a server name, and all of them a role for their 
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.answers import Access

@@ -5,7 +5,7 @@ the restored cluster serves, and a failure of theirs is recorded, but stops no p
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown

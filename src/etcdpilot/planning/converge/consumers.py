@@ -5,7 +5,7 @@ They are updated one at a time, each only when the one before works again.
 
 import difflib
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known, Unknown

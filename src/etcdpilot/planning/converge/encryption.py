@@ -7,7 +7,7 @@ uses them to connect to others.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from enum import Enum
 
 from etcdpilot.model.advice import Advice, Command, Remedy

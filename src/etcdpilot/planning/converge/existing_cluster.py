@@ -1,7 +1,7 @@
 """Plans changes of an existing cluster."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.answers import MemberEntry

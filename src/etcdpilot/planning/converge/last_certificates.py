@@ -5,7 +5,7 @@ reads its own certificates for every handshake, so even expired ones are replace
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal

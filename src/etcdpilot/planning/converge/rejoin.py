@@ -17,14 +17,14 @@ The member list shows how far an interrupted rejoin has come, so a new plan has 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.steps.member_steps import MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
 
 
-@dataclass(frozen=True, slots=True)
-class Departure:
+class Departure(Struct, frozen=True):
     """The steps that take a member's ID out of the member list.
 
     `clean_up` frees a host that no member uses again.

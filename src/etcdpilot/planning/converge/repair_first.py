@@ -8,7 +8,7 @@ further. Nothing is gained by a join before that, because etcd adds no member wh
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy

@@ -6,7 +6,7 @@ members, and the others are freed.
 """
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.knowledge import Known

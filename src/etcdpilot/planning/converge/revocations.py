@@ -5,7 +5,7 @@ on it only if no member, no consumer and not etcdpilot itself is known to use it
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy

@@ -1,7 +1,7 @@
 """Finds what a plan does besides a repair: it may apply edits, upgrade, or change users."""
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy

@@ -6,7 +6,7 @@ out, and the members stay in the record of open watches.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.plans.plans import PlanningInput

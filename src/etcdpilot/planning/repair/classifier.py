@@ -5,7 +5,7 @@ a comparison, UNUSABLE needs damage or absence, and only a person's word makes d
 A failed probe allows a start, and nothing that its answer could have ruled out.
 """
 
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.model.repair_picture import (

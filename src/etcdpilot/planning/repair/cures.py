@@ -5,7 +5,7 @@ refuse it.
 """
 
 from collections.abc import Collection, Iterator
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.libs.identifiers import as_hex

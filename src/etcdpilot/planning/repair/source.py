@@ -6,11 +6,12 @@ Every recovery and rebuild asks `decide`, on every platform. They differ only in
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from copy import replace
 from functools import partial
 from itertools import combinations
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct, field
+
 from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.clearance import PlannedLoss
@@ -28,8 +29,7 @@ from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
 
 
-@dataclass(frozen=True, slots=True)
-class SourceCandidates:
+class SourceCandidates(Struct, frozen=True):
     """Holds the copies of the data from which a cluster could be rebuilt, and where their logs end.
 
     The mappings are by member.
@@ -47,8 +47,7 @@ class SourceCandidates:
     unread: Sequence[DataCopy] = ()  # stores and stored copies, each with its `problem`
 
 
-@dataclass(frozen=True, slots=True)
-class SourceWish:
+class SourceWish(Struct, frozen=True):
     """Holds what the user wants as the source of a rebuild: a member, a snapshot, or nothing."""
 
     member: str | None = None
@@ -62,8 +61,7 @@ class SourceWish:
     exports_v2: bool = False  # an export of the v2 keys counts as keeping them
 
 
-@dataclass(frozen=True, slots=True)
-class SourceDecision:
+class SourceDecision(Struct, frozen=True):
     """Says from which copy of the data a cluster is rebuilt, and which writes that gives up."""
 
     member: Survivor | None = None  # with the best data of the history that is kept

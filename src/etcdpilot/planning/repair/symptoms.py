@@ -1,13 +1,13 @@
 """What a platform reports to the classifier: observations and wishes, but no verdict."""
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.starts import Probe
 from etcdpilot.model.state.member_state import Standing
 
 
-@dataclass(frozen=True, slots=True)
-class MemberSymptoms:
+class MemberSymptoms(Struct, frozen=True):
     """Holds what was observed of one member, before any verdict. False means "not observed".
 
     That says something only if the probe for it has answered: `failed_probes` has the others.
@@ -49,8 +49,7 @@ class MemberSymptoms:
     has_rejoined: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ReturnedCluster:
+class ReturnedCluster(Struct, frozen=True):
     """Describes the members that are back with the data from before a rebuild in place."""
 
     runs: bool
@@ -58,8 +57,7 @@ class ReturnedCluster:
     is_new_one_used: bool
 
 
-@dataclass(frozen=True, slots=True)
-class PlatformTraits:
+class PlatformTraits(Struct, frozen=True):
     """Names the differences between platforms that matter for a verdict."""
 
     has_records: bool = False  # they say whose data a member has, and who is meant to join
@@ -69,8 +67,7 @@ class PlatformTraits:
     can_learn: bool = True  # False if a start script rules out a join as a learner
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSymptoms:
+class ClusterSymptoms(Struct, frozen=True):
     """Holds what was observed of a cluster and what the user asks for, for the classifier."""
 
     members: tuple[MemberSymptoms, ...]

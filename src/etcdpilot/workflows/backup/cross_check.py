@@ -7,7 +7,8 @@ old record. Another copy can. If a checksum vouches for that copy, its records a
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing

@@ -2,8 +2,9 @@
 
 import shutil
 import signal
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.hosts.local import LocalHost
@@ -25,8 +26,7 @@ from etcdpilot.workflows.context.cluster_context import LockedContext
 CLUSTER_FILE = "cluster.yaml"
 
 
-@dataclass(frozen=True, slots=True)
-class Drilled:
+class Drilled(Struct, frozen=True):
     """Holds the result of a drill: the snapshot, the etcd release, the time, and the comparison."""
 
     name: str

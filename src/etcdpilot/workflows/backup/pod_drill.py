@@ -4,7 +4,7 @@ It needs no etcd on this machine, and no volume."""
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.applying.root_password import NAME, with_own_ca

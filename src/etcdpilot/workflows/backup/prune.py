@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import (
     GIVEN_UP,
@@ -24,7 +26,6 @@ from etcdpilot.backups.second_store import copy_backup
 from etcdpilot.backups.stream.chain_retention import delete_segments, expired_segments
 from etcdpilot.backups.verification import is_as_saved
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Outdated, SpecError
 from etcdpilot.model.knowledge import Known, Unknown
@@ -65,8 +66,7 @@ SHARED = "the old cluster may still run"
 NOT_DELETED = "No backup is deleted."
 
 
-@dataclass(frozen=True, slots=True)
-class Pruned:
+class Pruned(Struct, frozen=True):
     """`only_hidden`: the store keeps the deleted files as old versions. `copy`: the same for
     the second store, whose URL is `url`."""
 

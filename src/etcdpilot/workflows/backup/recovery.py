@@ -6,7 +6,8 @@ chosen one is restored like any other snapshot.
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from functools import partial
 
 from etcdpilot.backups.keyring import Keyring

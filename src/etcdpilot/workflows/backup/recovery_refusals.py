@@ -1,7 +1,7 @@
 """Words the refusals of a recovery: no usable data, separate histories, or lost writes."""
 
 from collections.abc import Collection
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import SPLIT_BRAIN, WOULD_LOSE_WRITES

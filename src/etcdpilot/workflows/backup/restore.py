@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import StoredBackups
 from etcdpilot.backups.directory import looks_unmounted
@@ -80,8 +83,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.stored_copies import LISTING_SECONDS, RECORDED, stored_copies
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotFile:
+class SnapshotFile(Struct, frozen=True):
     """Names a snapshot file, and what it is checked against.
 
     It is `fetched` if it is a temporary copy, downloaded or unpacked. Such a copy is kept until the

@@ -1,7 +1,7 @@
 """Keeps a restore from taking older data or other CAs than the store has, also with --yes."""
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from math import inf
 from pathlib import Path
 

@@ -5,8 +5,10 @@ A restore, a recovery and a drill all use this, also to continue after an interr
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.backups.source import statuses_of
 from etcdpilot.drivers.registry import driver_of
@@ -47,8 +49,7 @@ from etcdpilot.workflows.context.machines import machines_in
 CONSUMER_SECONDS = 10.0  # a consumer's host that is gone must not prolong an outage
 
 
-@dataclass(frozen=True, slots=True)
-class RestoreOptions:
+class RestoreOptions(Struct, frozen=True):
     """Holds the options of `restore` or `recover`. `verb` is the command that was given."""
 
     verb: str = "restore"

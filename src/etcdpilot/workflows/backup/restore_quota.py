@@ -3,7 +3,7 @@
 Such a cluster would refuse all writes. In an outage, nobody can apply a higher quota beforehand.
 """
 
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from etcdpilot.model.advice import Remedy

@@ -3,7 +3,7 @@
 import secrets
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.libs.messages import MESSAGES

@@ -1,7 +1,7 @@
 """Shows in a plan which backups a narrower retention deletes."""
 
 import sys
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import EtcdpilotError

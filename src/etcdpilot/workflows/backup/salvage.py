@@ -7,9 +7,11 @@ import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import TextIO
+
+from msgspec import Struct
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, head_of, require_sqlite, unpacked
@@ -21,7 +23,6 @@ from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.writer import unfinished_path
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.reports.progress import metering
@@ -29,8 +30,7 @@ from etcdpilot.model.reports.progress import metering
 SHOWN_KEYS = 10
 
 
-@dataclass(frozen=True, slots=True)
-class SalvageOrder:
+class SalvageOrder(Struct, frozen=True):
     path: Path
     out: Path
     base: Path | None = None
@@ -39,8 +39,7 @@ class SalvageOrder:
     uncommitted: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class SalvagedFile:
+class SalvagedFile(Struct, frozen=True):
     result: Salvage
     out: Path
     keys: Path | None

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.results import Salvage
@@ -20,8 +21,7 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 
 
-@dataclass(frozen=True, slots=True)
-class OldCluster:
+class OldCluster(Struct, frozen=True):
     """Identifies the cluster that is recovered, by its IDs in hex and the names of its voters."""
 
     id: str = ""

@@ -9,7 +9,7 @@ note begins with the retention that the first pruning finds.
 """
 
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupSpec, OnMembers

@@ -3,7 +3,7 @@
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.host_lock import DESTROY, RECOVER, HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import HostLock

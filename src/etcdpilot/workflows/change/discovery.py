@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from urllib.parse import urlsplit
 
 from etcdpilot.etcd.client import CoreClient

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.atomic_writes import write_again
 from etcdpilot.files.user_files import folder_of, read_bytes, read_text
 from etcdpilot.libs.saved_text import saved_like
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, Refused, SpecError, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
@@ -31,8 +32,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.change.pending_edits import Basis
 
 
-@dataclass(frozen=True, slots=True)
-class EditedFile:
+class EditedFile(Struct, frozen=True):
     """Holds the cluster file as it was read, and as a stage wants it. It is not written yet."""
 
     path: Path

@@ -12,7 +12,7 @@ and all of them run under the same lock.
 
 from collections.abc import Callable
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import ClientConfig

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from dataclasses import replace
+from copy import replace
 from functools import wraps
 from typing import TYPE_CHECKING, Any
 

@@ -12,13 +12,14 @@ import secrets
 import socket
 import sys
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.prompts import timeout_after_questions
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import HostFailed, LockLost, SpecError
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.generations import (
@@ -302,7 +303,7 @@ async def publish(
     `may_replace_others` says that the plan has checked that the hosts belong to this cluster.
     """
     wanted, hosts = context.wanted, context.hosts
-    content = json.dumps(encode(generation, tagged=False)).encode()
+    content = json.dumps(to_json(generation)).encode()
     leaving = wanted.former if wanted.abilities.has_separate_machines else ()
     due: dict[tuple[str, str], str] = {}
     for member in (*wanted.members, *leaving):

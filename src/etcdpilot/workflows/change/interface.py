@@ -7,9 +7,10 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec import Struct
+
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy, Refused
 from etcdpilot.model.plans.events import Event
@@ -26,8 +27,7 @@ if TYPE_CHECKING:
 from etcdpilot.model.state.lost_hosts import LostHost
 
 
-@dataclass(frozen=True, slots=True)
-class CurrentFile:
+class CurrentFile(Struct, frozen=True):
     """Holds the cluster file as it was read under the lock, for an edit."""
 
     path: Path
@@ -81,8 +81,7 @@ async def no_limit(context: ClusterContext, plan: Plan) -> Plan:
     return plan
 
 
-@dataclass(frozen=True, slots=True)
-class Change:
+class Change(Struct, frozen=True):
     """Describes what a user wants to be changed.
 
     It plans from the cluster file as that was last applied, plus its own `edit`, and the pending
@@ -168,8 +167,7 @@ class Dialog(Protocol):
         """
 
 
-@dataclass(frozen=True, slots=True)
-class ChangeOutcome:
+class ChangeOutcome(Struct, frozen=True):
     """Tells what one stage of a change has done."""
 
     wanted: ClusterSpec

@@ -1,14 +1,14 @@
 """Reads from the journal what was done to a cluster."""
 
-from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import JournalEntry, entries
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterHistory:
+class ClusterHistory(Struct, frozen=True):
     """The entries of a cluster's journal, oldest first."""
 
     entries: tuple[JournalEntry, ...]

@@ -1,6 +1,6 @@
 """Gives a state that has lost the identity of its cluster the one that the hosts show."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.lost_state import identity_of_hosts, marker

@@ -7,7 +7,7 @@ a write, or get other files. Whether each member has the newest revision is aske
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 

@@ -4,7 +4,7 @@ that have no steps of their own."""
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.state.membership import Membership, MemberState

@@ -6,7 +6,7 @@ Members of a cluster file get `ProbePeer` instead, which also tries their certif
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from enum import Enum
 from typing import NamedTuple
 

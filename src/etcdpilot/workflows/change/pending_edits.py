@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.clusterfile.settings import settings_of
 from etcdpilot.hosts.cluster_hosts import hosts_of

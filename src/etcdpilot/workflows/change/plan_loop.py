@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError, VotersDiffer
@@ -34,8 +35,7 @@ ATTEMPTS = 5  # plans, if the cluster keeps changing, for example because member
 ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until it is corrected
 
 
-@dataclass(frozen=True, slots=True)
-class Stage:
+class Stage(Struct, frozen=True):
     """One stage of a change: the locked cluster, the user's dialog, and the record of the run."""
 
     context: LockedContext

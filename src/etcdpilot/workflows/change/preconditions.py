@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.diagnosing.new_hosts import preconditions
 from etcdpilot.model.advice import Remedy
@@ -35,8 +37,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
-@dataclass(frozen=True, slots=True)
-class CheckedHosts:
+class CheckedHosts(Struct, frozen=True):
     findings: tuple[Finding, ...]
     links: tuple[Link, ...]
 

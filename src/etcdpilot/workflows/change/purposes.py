@@ -10,7 +10,8 @@ import re
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.spec.pods import numbered_members
 from etcdpilot.model.state.generations import SettingChange
 
@@ -31,8 +32,7 @@ OF_ISSUING = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class PendingEdits:
+class PendingEdits(Struct, frozen=True):
     """Holds the edits that lead from the `applied` cluster to the one `written` in its file."""
 
     edits: tuple[SettingChange, ...]

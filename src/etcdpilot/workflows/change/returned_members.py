@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect

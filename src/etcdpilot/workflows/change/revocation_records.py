@@ -3,7 +3,7 @@
 The results are only assumed. They are written when the user agrees to a change.
 """
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.revocations import RevocationList, union

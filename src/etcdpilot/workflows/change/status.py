@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.diagnosing.glance import at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.prompts import timeout_after_questions
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
@@ -196,8 +197,7 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
     return None
 
 
-@dataclass(frozen=True, slots=True)
-class UnfinishedWork:
+class UnfinishedWork(Struct, frozen=True):
     """The interrupted operations of which `status` reminds the user."""
 
     destruction: bool = False

@@ -6,7 +6,7 @@ rule for joins, which the promotion applies again.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.database.data import choosing_a_side, differences_in

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError

@@ -1,6 +1,6 @@
 """`env --for NAME --helm`: the values with which the chart of a program uses the cluster."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

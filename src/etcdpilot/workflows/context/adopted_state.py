@@ -9,7 +9,7 @@ import secrets
 import socket
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -173,7 +173,7 @@ def creates_first_ca(wanted: ClusterSpec) -> bool:
 
 def with_http(member: MemberSpec) -> MemberSpec:
     lists: dict[str, Any] = {}
-    for key in (name for name in member.__match_args__ if name.endswith("_urls")):
+    for key in (name for name in member.__struct_fields__ if name.endswith("_urls")):
         lists[key] = tuple(url.replace("https:", "http:") for url in getattr(member, key))
     return replace(member, **lists)
 

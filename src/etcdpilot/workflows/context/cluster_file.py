@@ -1,6 +1,6 @@
 """Reads a cluster file, and finds the binaries for members on this machine."""
 
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile import cache

@@ -5,9 +5,11 @@ from __future__ import annotations
 import posixpath
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
-from dataclasses import dataclass, replace
+from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -32,8 +34,7 @@ OpenShell = Callable[..., AbstractAsyncContextManager[RunScript]]  # takes `chan
 LOGIN_SECONDS = 3.0
 
 
-@dataclass(frozen=True, slots=True)
-class SiteAccess:
+class SiteAccess(Struct, frozen=True):
     """Says how a kind of site is reached, and what its shell sees."""
 
     seconds: float  # for each answer, and not for the whole search
@@ -46,8 +47,7 @@ ON_HOST = SiteAccess(10.0, "Its host did not answer", is_free=True, sees_machine
 ON_VOLUME = SiteAccess(45.0, "No pod could read its volume", is_free=False, sees_machine=False)
 
 
-@dataclass(frozen=True, slots=True)
-class CopySite:
+class CopySite(Struct, frozen=True):
     """A data directory and its surroundings. The name of its `place` begins those of its copies."""
 
     place: MemberLocation

@@ -1,7 +1,7 @@
 """Names expired certificates for commands that do not check certificates otherwise."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection

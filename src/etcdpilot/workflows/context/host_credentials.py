@@ -6,7 +6,7 @@ member whose host has another CA is reached with the files of that host.
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint

@@ -7,12 +7,13 @@ noticed if it returns with old data.
 
 import asyncio
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -29,8 +30,7 @@ from etcdpilot.state.restores import begun, unfinished
 from etcdpilot.workflows.context.machines import document_of, machines_in
 
 
-@dataclass(frozen=True, slots=True)
-class KnownPeers:
+class KnownPeers(Struct, frozen=True):
     """What one member says of its cluster. `is_agreed`: it follows a leader."""
 
     entries: tuple[MemberEntry, ...]

@@ -2,13 +2,13 @@
 
 import re
 from collections.abc import Container
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostKeys
@@ -24,7 +24,7 @@ MOST_FORMER = 12
 def machines_in(record: Stored[MachineDocuments], state: StateFolder) -> Machines:
     """SpecError if an entry does not describe a member."""
     try:
-        return tuple(decode(MemberSpec, document) for document in state.read(record))
+        return tuple(from_json(MemberSpec, document) for document in state.read(record))
     except ValueError as error:
         raise SpecError(
             f"{state.places.of(record.name)} is damaged.",
@@ -212,5 +212,5 @@ def document_of(member: MemberSpec) -> dict[str, Any]:
     its key is known."""
     if member.ssh.host_keys is HostKeys.AS_CONFIGURED:
         member = replace(member, ssh=replace(member.ssh, host_keys=HostKeys.STRICT))
-    document: dict[str, Any] = encode(member, tagged=False)
+    document: dict[str, Any] = to_json(member)
     return document

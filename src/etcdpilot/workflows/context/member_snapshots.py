@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
@@ -36,16 +38,14 @@ if TYPE_CHECKING:
 HASHED_BYTES = 64 << 20  # on each host, in a search that must be quick
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotPlace:
+class SnapshotPlace(Struct, frozen=True):
     """Holds a member's folder for snapshots, unread, and the way to its host."""
 
     folder: SnapshotFolder
     site: CopySite
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotPlaces:
+class SnapshotPlaces(Struct, frozen=True):
     """Says where the snapshots of a cluster may be. `cluster_ids` begins with the present one."""
 
     cluster_ids: tuple[str, ...] = ()

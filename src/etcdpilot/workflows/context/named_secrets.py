@@ -3,8 +3,9 @@ backup store. They are always in the namespace of the cluster."""
 
 import asyncio
 from contextlib import suppress
-from dataclasses import asdict
 from pathlib import Path
+
+from msgspec.structs import asdict
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.permissions import make_private_directory

@@ -6,8 +6,10 @@ import re
 import ssl
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 from functools import partial
+
+from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
@@ -19,7 +21,6 @@ from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeObject
 from etcdpilot.kube.objects import failed_readiness, name_of, part
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.kube.volumes import is_seen_terminating
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
@@ -44,8 +45,7 @@ from etcdpilot.observing.pods.rollouts import rollout_of
 from etcdpilot.observing.probes.served_certificates import chain_at
 
 
-@dataclass(frozen=True, slots=True)
-class FoundPods:
+class FoundPods(Struct, frozen=True):
     """`notes`: what is used, and what could not be read."""
 
     api: KubeApi

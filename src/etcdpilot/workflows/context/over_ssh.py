@@ -6,8 +6,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import field
 from importlib import import_module
+
+from msgspec import Struct, field
 
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
@@ -18,7 +19,6 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.connection.login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine, SshThread
 from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.progress import route_listener
@@ -66,8 +66,7 @@ NEEDED_NEXT = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class HostFindings:
+class HostFindings(Struct, frozen=True):
     """Holds what was read on one host."""
 
     machine: RemoteMachine

@@ -6,13 +6,14 @@ default options. So the proof is the route: it must end at an address of that ho
 """
 
 import asyncio
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.foreign.remote_machine import RemoteMachine
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.hosts.setup.measurements import OWN_ADDRESSES
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -32,8 +33,7 @@ say meant "$(timeout 2 getent ahosts -- "$1" | cut -d' ' -f1)"
 )
 
 
-@dataclass(frozen=True, slots=True)
-class OwnListener:
+class OwnListener(Struct, frozen=True):
     """Takes the place of an advertised URL that does not lead to its host."""
 
     url: str

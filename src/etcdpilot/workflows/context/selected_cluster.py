@@ -6,7 +6,8 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -18,8 +19,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
-@dataclass(frozen=True, slots=True)
-class SelectedCluster:
+class SelectedCluster(Struct, frozen=True):
     """A cluster file with its contents and its state directory."""
 
     file: Path

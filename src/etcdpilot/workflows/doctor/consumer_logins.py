@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import REFUSED_PASSWORD
 from etcdpilot.model.errors import ClusterFailed

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.wording.option_edits import installed_as

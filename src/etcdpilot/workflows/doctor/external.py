@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports

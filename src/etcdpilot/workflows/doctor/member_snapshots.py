@@ -5,7 +5,7 @@ Only hosts that have answered are asked, so this opens no login.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import statuses_of

@@ -7,7 +7,7 @@ long as the file is provably unchanged.
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import unquote

@@ -9,13 +9,14 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot import __version__
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
     NO_RECENT_BACKUP,
@@ -65,8 +66,7 @@ AFTER_FAILED_TEST = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class WatchedTimer:
+class WatchedTimer(Struct, frozen=True):
     """Holds what is known about the timer of a cluster, which may run on another machine."""
 
     wanted: ClusterSpec

@@ -1,7 +1,7 @@
 """Diagnoses a cluster whose state cannot be used, by what its members and their hosts say."""
 
 from contextlib import AsyncExitStack, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 

@@ -1,7 +1,7 @@
 """Keys of a backup as the lines of an export, so that some of them can be brought back."""
 
 from collections.abc import AsyncIterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.backups.export_lines import End, Head, Line, Pair
 from etcdpilot.libs.key_value import KeyValue

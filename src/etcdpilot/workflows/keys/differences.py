@@ -1,8 +1,9 @@
 """What differs between two sets of keys, each in the order of bytes."""
 
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
 
 Named = tuple[bytes, bytes]  # a key without its side's prefix, and its value
 
@@ -13,8 +14,7 @@ class DifferenceKind(Enum):
     CHANGED = "changed"
 
 
-@dataclass(frozen=True, slots=True)
-class KeyDifference:
+class KeyDifference(Struct, frozen=True):
     """`before` and `after` are values; None where the key is not there."""
 
     key: bytes

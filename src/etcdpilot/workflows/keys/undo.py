@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
+
+from msgspec import Struct
 
 from etcdpilot.etcd.api.txn import Aspect, Delete, Get, If, Put, Txn
 from etcdpilot.etcd.client import CoreClient
@@ -27,8 +30,7 @@ WATCH_SECONDS = 30.0
 LEASED = "Left alone, because running clients may use them as locks, with a lease"
 
 
-@dataclass(frozen=True, slots=True)
-class Reversal:
+class Reversal(Struct, frozen=True):
     """A key as it is now, and as it becomes again. None: it does not exist."""
 
     key: bytes
@@ -52,8 +54,7 @@ class Reversal:
         return bool(self.lease) and self.key.endswith(b"/%x" % self.lease)
 
 
-@dataclass(frozen=True, slots=True)
-class UndoPlan:
+class UndoPlan(Struct, frozen=True):
     """`revision`: at which the present keys were read. `expired`: keys whose lease has ended.
     `leased`: keys that a running client holds, or locks that it has given up."""
 

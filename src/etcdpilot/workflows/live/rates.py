@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from etcdpilot.diagnosing.database.forecast import Forecast, Sizes, forecast_from
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
 from etcdpilot.model.state.member_state import Standing
@@ -22,8 +23,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.status import MemberRow
 
 
-@dataclass(frozen=True, slots=True)
-class TopRow:
+class TopRow(Struct, frozen=True):
     """Times in seconds, sizes in bytes, requests a second. None: unknown."""
 
     name: str
@@ -47,8 +47,7 @@ class TopRow:
         return not self.why
 
 
-@dataclass(frozen=True, slots=True)
-class TopScreen:
+class TopScreen(Struct, frozen=True):
     """`activity`: what etcdpilot does, or did last. `forecast`: None with too little data."""
 
     name: str

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter, deque
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.sizes import group_of
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.observing.members.member_status import cause_of, outcome, own_status, read_a_key
@@ -34,8 +35,7 @@ COUNTED_SECONDS = 10
 DEPTH = 2  # parts of a key between slashes that make a group
 
 
-@dataclass(frozen=True, slots=True)
-class MemberSample:
+class MemberSample(Struct, frozen=True):
     """`read`: the seconds that a linearizable read took."""
 
     name: str
@@ -44,8 +44,7 @@ class MemberSample:
     metrics: Known[MemberMetrics] | Unknown
 
 
-@dataclass(frozen=True, slots=True)
-class TopSample:
+class TopSample(Struct, frozen=True):
     at: datetime
     members: tuple[MemberSample, ...]
     status: Status | None = None  # only if a member does not work, or is behind an entrance
@@ -97,8 +96,7 @@ async def timed_read(pinned: CoreClient) -> Known[float] | Unknown:
     return Known(time.monotonic() - began)
 
 
-@dataclass(frozen=True, slots=True)
-class PrefixWrites:
+class PrefixWrites(Struct, frozen=True):
     """`size`: bytes of keys and values a second."""
 
     prefix: bytes

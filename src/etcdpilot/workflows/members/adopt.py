@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import field, replace
+from copy import replace
 from datetime import UTC, datetime
+
+from msgspec import Struct, field
 
 from etcdpilot.clusterfile.adopted import adopted_file, require_manageable
 from etcdpilot.clusterfile.adopted_pods import pods_file
@@ -22,7 +24,6 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
@@ -70,8 +71,7 @@ from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 Hosts = Mapping[HostArgument, SshHost]
 
 
-@dataclass(frozen=True, slots=True)
-class Adoption:
+class Adoption(Struct, frozen=True):
     """The `text` of the cluster file, and the state in which the cluster was found."""
 
     text: str

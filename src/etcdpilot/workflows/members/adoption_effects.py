@@ -3,7 +3,7 @@ will differ once etcdpilot has restarted the members."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile import fields

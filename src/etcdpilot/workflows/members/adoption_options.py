@@ -1,8 +1,6 @@
 """Holds the options of an adoption, which every repair carries and few of them use."""
 
-from dataclasses import field
-
-from etcdpilot.libs.values import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.files.pem_files import read_pem
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
@@ -29,8 +30,7 @@ from etcdpilot.rendering.pods import pods_of
 NARROWING = ("crl-file", "allowed-cn", "allowed-hostname")
 
 
-@dataclass(frozen=True, slots=True)
-class ChartCertificates:
+class ChartCertificates(Struct, frozen=True):
     """PEM. `issuer`: what its clients trust. Those of peers are empty if they use http."""
 
     server: bytes

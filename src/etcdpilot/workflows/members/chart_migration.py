@@ -7,7 +7,8 @@ etcdpilot had built it. From then on, each run plans from these records and from
 from __future__ import annotations
 
 import secrets
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -17,7 +18,6 @@ from etcdpilot.kube import api_factory
 from etcdpilot.kube.errors import KubeForbidden
 from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import name_of, part
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import REMOVAL_WHILE_MEMBER_DOWN
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError

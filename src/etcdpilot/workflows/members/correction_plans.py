@@ -1,7 +1,7 @@
 """Collects what the planner must know of members whose own files are to be edited."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.wording.option_edits import target_of

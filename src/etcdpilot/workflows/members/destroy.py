@@ -9,11 +9,14 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
 
 from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.durable_files import rename_durably
@@ -62,8 +65,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
-@dataclass(frozen=True, slots=True)
-class Destroyed:
+class Destroyed(Struct, frozen=True):
     """Where the renamed files are. `contained`: the data is in the state directory. `known`: there
     was a state directory. Without one, these may be hosts that the cluster has left, and `state` is
     None. `still_installed`: hosts of former members that could not be reached."""

@@ -5,7 +5,7 @@ empty cluster, and any other joins again. A controller of k0s keeps its data, an
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed

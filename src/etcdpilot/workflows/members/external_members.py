@@ -2,7 +2,7 @@
 name, or by its ID as etcdctl shows it."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.members.peer_urls import outdated_peer_urls, real_peer_url
 from etcdpilot.etcd.endpoints import Endpoint

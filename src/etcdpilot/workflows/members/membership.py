@@ -3,7 +3,7 @@ somebody else manages the hosts, only the member list is changed."""
 
 from __future__ import annotations
 
-import dataclasses
+import copy
 from functools import partial
 from itertools import chain
 from urllib.parse import urlsplit
@@ -320,7 +320,7 @@ def move(name: str, place: str) -> Change:
         # `apply` skips a host that is out of reach, so a mistyped one would get into the file.
         inputs = await look_at_whole_cluster(context)
         refusals = unreachable_refusals(frozenset({name}), inputs.observed)
-        return dataclasses.replace(planned, refusals=tuple(refusals))
+        return copy.replace(planned, refusals=tuple(refusals))
 
     return Change(f"member update {name}", plan, edit, applies=with_new_consumers(machine_of(name)))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
 from etcdpilot.model.errors import LeftUnhealthy

@@ -6,7 +6,7 @@ import asyncio
 import os
 import re
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.edit import remove_option, set_option, set_source_directory, set_version

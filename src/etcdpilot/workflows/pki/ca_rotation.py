@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.applying.client_files import clients_to_follow, other_authorities
 from etcdpilot.applying.clients import clients_here
@@ -29,8 +31,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedCo
 from etcdpilot.workflows.pki.deliveries import RESTART, back_up_clients, delivery_steps
 
 
-@dataclass(frozen=True, slots=True)
-class ClientTrust:
+class ClientTrust(Struct, frozen=True):
     """The `ca.crt` that was written for a client."""
 
     client: IssuedClient
@@ -39,8 +40,7 @@ class ClientTrust:
     has_other_cas: bool
 
 
-@dataclass(frozen=True, slots=True)
-class RotationProgress:
+class RotationProgress(Struct, frozen=True):
     """How far a rotation is, and what that means for the clients."""
 
     phase: RotationPhase | None  # None: no rotation is under way
@@ -50,8 +50,7 @@ class RotationProgress:
     behind: tuple[IssuedClient, ...]  # they need new certificates before the last phase
 
 
-@dataclass(frozen=True, slots=True)
-class CaRotation:
+class CaRotation(Struct, frozen=True):
     """`asks`: the user is asked before each phase, and can update the clients meanwhile. `show`
     tells them what to do, and whether such a question follows."""
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE
@@ -50,8 +52,7 @@ WAS_MISSING = "it was missing"
 Addresses = Mapping[str, tuple[str, ...]]  # by the name of the member
 
 
-@dataclass(frozen=True, slots=True)
-class SigningRequest:
+class SigningRequest(Struct, frozen=True):
     """A request in the state directory. `why`: the reason if it is new, or empty."""
 
     name: str
@@ -165,8 +166,7 @@ def why_needed(pair: tuple[bytes, bytes] | None, spec: CertificateSpec, now: dat
     return f"its certificate {ending.what}" if ending else ""
 
 
-@dataclass(frozen=True, slots=True)
-class ImportedCertificates:
+class ImportedCertificates(Struct, frozen=True):
     """The imported certificates, warnings, and those that are still missing.
 
     `unusable`: members, or `operator`, with a certificate from before that cannot be used.
@@ -181,8 +181,7 @@ class ImportedCertificates:
     future: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class SignedLeaf:
+class SignedLeaf(Struct, frozen=True):
     """A signed certificate with its request and its key."""
 
     name: str

@@ -7,7 +7,8 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
+from msgspec import Struct
+
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.sentences import listed
@@ -179,8 +180,7 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
     return issued
 
 
-@dataclass(frozen=True, slots=True)
-class Renewed:
+class Renewed(Struct, frozen=True):
     valid_until: datetime | None
     clients: tuple[IssuedClient, ...]
     left_out: tuple[IssuedClient, ...]  # their files are not where they were written

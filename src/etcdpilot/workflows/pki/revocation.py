@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+
+from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, SpecError
@@ -29,8 +32,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedCo
 from etcdpilot.workflows.pki.deliveries import end_problems_of
 
 
-@dataclass(frozen=True, slots=True)
-class Revocation:
+class Revocation(Struct, frozen=True):
     """What `pki revoke` has achieved, by a look at the members afterwards."""
 
     selection: revoke.SelectedCertificates

@@ -1,7 +1,7 @@
 """Chooses the findings that a repair shows: the causes of its next step, and doubts at its end."""
 
 from collections.abc import Collection
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.code_names import (
     CORRUPT_ALARM,

@@ -1,7 +1,7 @@
 """Says what a diagnosis could not read of the members that do not work."""
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW

@@ -7,7 +7,8 @@ Clients wait while modules load, so those of other platforms and of losses load 
 import asyncio
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.etcd.errors import Denied

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from itertools import permutations
 from pathlib import Path

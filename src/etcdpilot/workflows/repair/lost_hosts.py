@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy

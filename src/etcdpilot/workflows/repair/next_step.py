@@ -1,7 +1,8 @@
 """Turns the first move of the table that a platform can make into the next step."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from itertools import chain
 
 from etcdpilot.diagnosing.database.data import comparing_sides, differences_in

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.errors import Denied

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.loaded import FilePlace

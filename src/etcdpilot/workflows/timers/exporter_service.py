@@ -3,7 +3,7 @@
 import socket
 import time
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.addresses import EXPORTER, MemberUrl
 from etcdpilot.model.advice import Command, Remedy

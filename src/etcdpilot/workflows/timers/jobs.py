@@ -4,7 +4,7 @@ import json
 import os
 import shutil
 import zlib
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.files.environment import NETWORK_SETTINGS, may_be_secret

@@ -3,9 +3,11 @@
 import hashlib
 import os
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
 from subprocess import TimeoutExpired
+
+from msgspec import Struct
 
 from etcdpilot.files.sudo import caller_in, give_to
 from etcdpilot.files.user_files import digest_of
@@ -20,8 +22,7 @@ from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import store_variables
 
 
-@dataclass(frozen=True, slots=True)
-class MessageTest:
+class MessageTest(Struct, frozen=True):
     sent: bool
     why: str = ""
 

@@ -8,9 +8,11 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
 from subprocess import CompletedProcess
+
+from msgspec import Struct
 
 from etcdpilot import __version__
 from etcdpilot.applying.client_files import make_directory_for
@@ -53,8 +55,7 @@ SETTINGS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Installed:
+class Installed(Struct, frozen=True):
     """The written files, and the state of the timer."""
 
     timer: str

@@ -2,7 +2,9 @@
 
 import os
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from copy import replace
+
+from msgspec import Struct
 
 from etcdpilot.files.sudo import caller_in, give_to
 from etcdpilot.observing.clock import SystemClock
@@ -30,8 +32,7 @@ from etcdpilot.workflows.timers.store_access import require_store_credentials
 from etcdpilot.workflows.timers.systemd_timer import Installed
 
 
-@dataclass(frozen=True, slots=True)
-class TimerChange:
+class TimerChange(Struct, frozen=True):
     """What was done on this machine."""
 
     edited: bool = False  # the cluster file

@@ -1,7 +1,7 @@
 """Records that a person lives with a warning, and takes that back."""
 
 from collections.abc import Iterable
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from itertools import dropwhile
 
 from etcdpilot.backups.catalogue import StoredBackups, backups

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.backups.catalogue import mark_proved, state_copies_of
 from etcdpilot.backups.interface import SnapshotStore
@@ -28,8 +29,7 @@ from etcdpilot.workflows.upkeep.recovery_key import RecoveryKey
 AGAIN = "Run the same command again. It takes another backup."
 
 
-@dataclass(frozen=True, slots=True)
-class FirstBackup:
+class FirstBackup(Struct, frozen=True):
     saved: Saved
     drilled: Drilled | None  # None: no key on this machine decrypts it
     has_state: bool  # an external cluster has none to copy

@@ -6,7 +6,7 @@ that fails does not keep the others from running.
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path

@@ -1,9 +1,11 @@
 """What the maintenance has recorded, and what it has proposed."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from copy import replace
 from datetime import datetime
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble, UpkeepRecord
@@ -15,8 +17,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.timers import TIMER_CODES, timer_findings
 
 
-@dataclass(frozen=True, slots=True)
-class UpkeepOverview:
+class UpkeepOverview(Struct, frozen=True):
     record: UpkeepRecord
     proposals: Sequence[Proposal]
     accepted: Sequence[AcceptedWarning] = ()

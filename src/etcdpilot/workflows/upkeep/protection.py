@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct, field
 
 from etcdpilot.backups.interface import files_in
 from etcdpilot.backups.keyring import Keyring
@@ -47,8 +48,7 @@ FILE_KEYS = ("credentials-file", "ca-file")
 ACCESS_KEYS = ("endpoint", "region", "account", "secret", *FILE_KEYS)
 
 
-@dataclass(frozen=True, slots=True)
-class ProtectionRequest:
+class ProtectionRequest(Struct, frozen=True):
     """Holds the options as they were typed. `access` has keys of the section `backup`."""
 
     store: str = ""
@@ -66,8 +66,7 @@ class ProtectionRequest:
         return command
 
 
-@dataclass(frozen=True, slots=True)
-class BackupSetup:
+class BackupSetup(Struct, frozen=True):
     """Holds a request that has passed the checks, and the cluster as it will be."""
 
     key: RecoveryKey

@@ -1,6 +1,6 @@
 """The task `repair` of the automatic maintenance."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge

@@ -7,9 +7,11 @@ import shlex
 import shutil
 from collections.abc import Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from copy import replace
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
@@ -33,8 +35,7 @@ class MessageNotSent(SpecError):
     """A command or a service has not accepted a message."""
 
 
-@dataclass(frozen=True, slots=True)
-class Sender:
+class Sender(Struct, frozen=True):
     """Sends messages about one cluster. It needs no cluster file."""
 
     cluster: str

@@ -1,6 +1,6 @@
 """A value that etcd or a start script refuses is named, and its correction keeps what was meant."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -6,7 +6,7 @@ import fcntl
 import json
 import os
 import sys
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,7 @@
 """No advice mounts a disk over data before it has looked at that disk."""
 
 import subprocess
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Members that lose their data after a repair has changed their IDs, or their open databases."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import MagicMock
 
 import pytest

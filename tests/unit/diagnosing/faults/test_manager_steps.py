@@ -7,7 +7,7 @@ import inspect
 import subprocess
 import sys
 import tarfile
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

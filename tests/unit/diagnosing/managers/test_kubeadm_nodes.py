@@ -2,7 +2,7 @@
 
 import json
 import subprocess
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import trustme

@@ -1,7 +1,7 @@
 """Kills for lack of memory, from the events of Docker and Podman to the finding."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

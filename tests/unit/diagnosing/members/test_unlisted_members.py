@@ -1,6 +1,6 @@
 """The member list of one server is no reason to stop those that have the data."""
 
-from dataclasses import replace
+from copy import replace
 from itertools import permutations
 
 import pytest

@@ -1,7 +1,7 @@
 """What keeps `apply` from installing a new member, and what is only a warning."""
 
 import subprocess
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Which pods rejoin, which only wait, and when a StatefulSet may go back."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 import pytest

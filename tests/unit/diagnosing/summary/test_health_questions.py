@@ -1,7 +1,7 @@
 """Each yes has its evidence, a loss stays an error, and a running change is no incident."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 import pytest

@@ -1,6 +1,6 @@
 """In an outage, one screen has the effect, the cause or "unknown", the evidence, and the step."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document

@@ -1,6 +1,6 @@
 """What a host shows now outranks its log, and no answer claims more than was seen."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

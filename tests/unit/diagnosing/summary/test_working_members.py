@@ -1,6 +1,6 @@
 """Members that work may still be closed to their clients, or fail at their next start."""
 
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 import pytest

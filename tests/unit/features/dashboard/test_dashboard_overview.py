@@ -2,7 +2,7 @@
 
 import re
 import time
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from html import unescape
 

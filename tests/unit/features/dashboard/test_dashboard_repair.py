@@ -4,7 +4,7 @@ import asyncio
 import json
 import re
 import time
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from html import escape, unescape
 from unittest.mock import Mock

@@ -6,7 +6,7 @@ import functools
 import json
 import os
 import re
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Literal
 

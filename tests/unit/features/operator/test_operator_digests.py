@@ -1,7 +1,6 @@
 """An approval lets the operator run one plan, once."""
 
-from copy import deepcopy
-from dataclasses import replace
+from copy import deepcopy, replace
 from datetime import UTC, datetime, timedelta
 from unittest.mock import AsyncMock, Mock
 

@@ -20,8 +20,8 @@ from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.kube.errors import KubeConflict, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, LockLost
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.resources import ResourceName
 
@@ -80,9 +80,7 @@ def test_a_change_that_keeps_failing_is_tried_less_and_less_often():
     error = ClusterFailed("etcd-1 did not start.", remedy=Remedy("Run:", Command("doctor")))
     setback, waits = Setback.read(None), []
     for _ in range(100):
-        stored = encode(
-            Setback.after(setback, error, ResourceName("shop", "demo"), NOW), tagged=False
-        )
+        stored = to_json(Setback.after(setback, error, ResourceName("shop", "demo"), NOW))
         setback = Setback.read(stored)
         waits.append((setback.until - NOW).total_seconds())
     assert waits[:3] == [30, 60, 120] and waits[-1] == 3600

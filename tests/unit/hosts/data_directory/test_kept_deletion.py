@@ -1,7 +1,7 @@
 """The script that deletes a kept copy takes only etcd's files, and none that anything uses."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,7 @@
 """Builds the input of a single check. By default, three members work, and nothing is wrong."""
 
 import pickle
-from dataclasses import replace
+from copy import replace
 from datetime import timedelta
 
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus

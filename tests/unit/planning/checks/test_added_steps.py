@@ -1,6 +1,6 @@
 """The steps that every plan gets for the programs that use the cluster."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,7 +1,7 @@
 """When certificates are renewed, and which ones block a change."""
 
 import hashlib
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 import pytest

@@ -1,6 +1,6 @@
 """The gate also judges stops, restores, rebuilds and whatever drops a part of the data."""
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 

@@ -1,6 +1,6 @@
 """The choice of a history covers only the writes that the person was told of."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.reports.copies import DataCopy, as_shown

@@ -1,7 +1,7 @@
 """What the gate decides, once it has the inventory of the copies."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 

@@ -1,7 +1,7 @@
 """Whose hosts and data a plan may use."""
 
 import re
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -1,6 +1,6 @@
 """A member that an earlier step promotes needs its data like any voter."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.steps import WriteFiles

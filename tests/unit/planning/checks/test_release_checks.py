@@ -1,7 +1,7 @@
 """Which changes of the release are allowed, and what comes before them."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -1,6 +1,7 @@
 """Builds what a repair sees of the members m1, m2 and m3. Their hosts exist only in memory."""
 
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.etcd.cluster_connection import ClientConfig

@@ -1,7 +1,8 @@
 """Gives each platform that rebuilds in place real data files, and a manager that takes notes."""
 
 from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 

@@ -2,7 +2,7 @@
 
 import os
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from unittest.mock import AsyncMock, Mock
 

@@ -1,6 +1,6 @@
 """When a repair returns to a kept copy, and which copies its way back names."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy

@@ -1,6 +1,6 @@
 """The parts of the picture that are the same on all platforms."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.diagnosing.faults.start_faults import FailedMember

@@ -4,8 +4,9 @@ they do there."""
 import base64
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import astuple
 from functools import partial
+
+from msgspec.structs import astuple
 
 from etcdpilot.features.confd.templates import gojson
 from etcdpilot.features.confd.templates.fork import FORK
@@ -20,9 +21,9 @@ from etcdpilot.libs.gotemplate.functions import function, functions
 from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind, pointer_to, slice_of, struct_type
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, is_escaped_byte, quote
 from etcdpilot.libs.gotemplate.values import (
+    GoStruct,
     Pointer,
     Sequenced,
-    Struct,
     Typed,
     Value,
     from_bytes,
@@ -56,8 +57,8 @@ def confd_functions(tree: KeyTree, world: TemplateEnvironment) -> dict[str, Func
 
 
 def _of_tree(tree: KeyTree) -> dict[str, Func]:
-    def pair(key: str) -> Struct:
-        return Struct(KV_PAIR, (key, _value(tree, key)))
+    def pair(key: str) -> GoStruct:
+        return GoStruct(KV_PAIR, (key, _value(tree, key)))
 
     def pairs(pattern: str) -> Sequenced:
         return Sequenced(KV_PAIRS, [pair(key) for key in tree.matching(pattern)])
@@ -118,7 +119,7 @@ def _services(world: TemplateEnvironment, service: str, protocol: str, name: str
     records = []
     # confd sorts by a text, with the numbers one after the other.
     for target, *numbers in sorted(answers, key=lambda fields: "".join(map(str, fields))):
-        record = Struct(SRV, (target, *(Typed(kinds.UINT16, each) for each in numbers)))
+        record = GoStruct(SRV, (target, *(Typed(kinds.UINT16, each) for each in numbers)))
         records.append(Pointer(pointer_to(SRV), record))
     return Sequenced(slice_of(pointer_to(SRV)), records)
 

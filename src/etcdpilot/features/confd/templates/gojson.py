@@ -14,10 +14,10 @@ from etcdpilot.features.confd.templates.gotime import format_time
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, quote_rune
 from etcdpilot.libs.gotemplate.values import (
+    GoStruct,
     Mapped,
     Pointer,
     Sequenced,
-    Struct,
     Value,
     anything,
     is_nil,
@@ -180,9 +180,9 @@ def _python(value: Value) -> Any:
             return {str(plain(key)): _python(value.entries[key]) for key in sorted_keys(value)}
         case Sequenced():
             return [_python(item) for item in value.items]
-        case Struct(values=(datetime() as at,)):
+        case GoStruct(values=(datetime() as at,)):
             return format_time(at, "2006-01-02T15:04:05.999999999Z07:00")
-        case Struct():
+        case GoStruct():
             return {
                 name: _python(item)
                 for (name, _), item in zip(value.type.fields, value.values, strict=True)

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.kinds import Func, GoType, Kind
-from etcdpilot.libs.gotemplate.values import Struct, Typed, Value
+from etcdpilot.libs.gotemplate.values import GoStruct, Typed, Value
 
 _FIRST_HALF = ("January", "February", "March", "April", "May", "June")
 _MONTHS = (*_FIRST_HALF, "July", "August", "September", "October", "November", "December")
@@ -108,6 +108,6 @@ _METHODS = {
 TIME = GoType("time.Time", Kind.STRUCT, named=True, fields=(("wall", kinds.ANY),), methods=_METHODS)
 
 
-def time_value(at: datetime) -> Struct:
+def time_value(at: datetime) -> GoStruct:
     """A moment; `at` knows its zone."""
-    return Struct(TIME, (at,))
+    return GoStruct(TIME, (at,))

@@ -2,8 +2,9 @@
 
 import posixpath
 import re
-from dataclasses import dataclass
 from functools import lru_cache
+
+from msgspec import Struct
 
 from etcdpilot.libs.gotemplate.errors import FunctionError
 
@@ -30,8 +31,7 @@ def dir_(path: str) -> str:
     return clean(path[: path.rfind("/") + 1])
 
 
-@dataclass(frozen=True, slots=True)
-class Glob:
+class Glob(Struct, frozen=True):
     """`literal` is what every match begins with: keys that do not need not be looked at."""
 
     literal: str

@@ -4,15 +4,15 @@ import fcntl
 import os
 import socket
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
+
+from msgspec import Struct
 
 _SIOCGIFADDR = 0x8915
 
 
-@dataclass(frozen=True, slots=True)
-class SrvAnswer:
+class SrvAnswer(Struct, frozen=True):
     """One answer to a question for SRV records; `target` keeps its trailing dot."""
 
     target: str
@@ -66,8 +66,7 @@ def _interface_addresses(name: str) -> Sequence[str]:
     return [*_ipv4_of(name), *_ipv6_of(name)]
 
 
-@dataclass(frozen=True, slots=True)
-class TemplateEnvironment:
+class TemplateEnvironment(Struct, frozen=True):
     """`environment(name)` is "" when it is not set. Lookups that fail give nothing. Addresses come
     as text."""
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
 
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.backup_stores import opened_snapshot
@@ -48,8 +49,7 @@ KINDS = {"deleted": "bad", "changed": "warn", "added": "note"}  # in the order o
 KeyChange = tuple[bytes, str]
 
 
-@dataclass(frozen=True, slots=True)
-class BackupChanges:
+class BackupChanges(Struct, frozen=True):
     """`changes`: keys, and whether they were deleted, changed or added since the backup. `groups`:
     the same by prefix. `folders`: what is in the backup."""
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
 
 from etcdpilot.console.results.values import read
 from etcdpilot.console.text import printable
@@ -46,8 +47,7 @@ if TYPE_CHECKING:
 MOST_VERSIONS = 30
 
 
-@dataclass(frozen=True, slots=True)
-class KeyView:
+class KeyView(Struct, frozen=True):
     """A key with its earlier values, the newest last."""
 
     now: KeyValue | None

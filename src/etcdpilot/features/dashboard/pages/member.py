@@ -43,8 +43,8 @@ from etcdpilot.features.dashboard.pieces import (
     whole,
 )
 from etcdpilot.model.advice import Command
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.logs import LogLine, MemberLog
 from etcdpilot.rendering.options import InitialCluster, is_bootstrap_only, member_options
@@ -90,7 +90,7 @@ async def member_page(visit: Visit) -> Page:
     ]
     document = next(each for each in member_documents(cluster) if each["name"] == name) | {
         "options": options,
-        "log": encode(log, tagged=False) if isinstance(log, MemberLog) else None,
+        "log": to_json(log) if isinstance(log, MemberLog) else None,
         "log_error": log.what if isinstance(log, EtcdpilotError) else None,
         "events": [happening_document(each) for each in events],
         "history": readings_document(found),

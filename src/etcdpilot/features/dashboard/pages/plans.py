@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
+
+from msgspec.structs import asdict
 
 from etcdpilot.console.changing.way_back import way_back_document
 from etcdpilot.console.results.certificates import question_about_clients
@@ -40,8 +41,8 @@ from etcdpilot.features.dashboard.pieces import (
 )
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.model.advice import Command, rendered
-from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.json_values import to_json
 from etcdpilot.model.plans.runs import (
     OutlinedStep,
     PlanOutline,
@@ -70,7 +71,7 @@ def run_address(cluster: WatchedCluster, run: RecordedRun) -> str:
 
 
 def run_document(run: RecordedRun, cluster: WatchedCluster) -> dict[str, Any]:
-    found: dict[str, Any] = encode(run, cluster.selection)
+    found: dict[str, Any] = to_json(run, cluster.selection)
     return found | {"page": run_address(cluster, run)}
 
 
@@ -178,7 +179,7 @@ async def proposal_page(visit: Visit, proposal: PlanForAction) -> Page:
     document = {
         "ready": proposal.is_ready,
         "approve": proposal.digest or None,
-        "plan": encode(plan, cluster.selection) if plan else None,
+        "plan": to_json(plan, cluster.selection) if plan else None,
         "error": rendered(proposal.error.whole, cluster.selection) if proposal.error else None,
     }
     if form and action.do == "restore":

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.pods.pod_faults import (

@@ -1,7 +1,8 @@
 """Repairs members in containers, which their engine, Docker or Podman, stops and starts."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.failed_starts.data_remedies import is_dispensable

@@ -6,7 +6,7 @@ takes those: they edit another program's configuration, and no test can run that
 
 import posixpath
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import quote

@@ -1,7 +1,7 @@
 """Sorts the edits that findings offer for other people's members, and makes repairs of them."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.diagnosing.wording.option_edits import edits_for_options

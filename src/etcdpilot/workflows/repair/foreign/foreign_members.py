@@ -6,7 +6,7 @@ Only another release and new certificates need an adoption.
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies

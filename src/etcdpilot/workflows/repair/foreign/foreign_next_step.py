@@ -1,7 +1,7 @@
 """Finds the platform and the next step for a cluster without a cluster file."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.diagnosing.database.histories import sides_of

@@ -1,7 +1,7 @@
 """Collects the symptoms of members that somebody else runs."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER

@@ -5,7 +5,7 @@ installed them can run again afterwards.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from copy import replace
 from itertools import chain
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER

@@ -2,7 +2,8 @@
 
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 
 from etcdpilot.clusterfile.settings import settings_of, with_settings
 from etcdpilot.diagnosing.faults.start_faults import failed_members

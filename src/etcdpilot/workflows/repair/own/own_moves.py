@@ -1,7 +1,8 @@
 """Says how each move is made for the members of a cluster file, and what it must ask."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl

@@ -6,7 +6,7 @@ The table needs a cluster that exists, a current state and a login. Each of thes
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text

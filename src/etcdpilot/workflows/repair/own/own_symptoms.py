@@ -1,7 +1,7 @@
 """Collects the symptoms of the members of a cluster file."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.diagnosing.faults.start_faults import failed_members

@@ -1,7 +1,7 @@
 """Keeps a rebuild from taking other data than the members have used, such as an earlier copy."""
 
 import posixpath
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.etcd.transport.probe_deadlines import IF_SLOW

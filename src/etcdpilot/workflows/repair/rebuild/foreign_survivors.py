@@ -3,7 +3,7 @@
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput

@@ -1,7 +1,7 @@
 """How the pods of a chart are classified, once their volumes were read."""
 
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

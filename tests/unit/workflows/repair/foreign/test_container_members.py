@@ -1,7 +1,7 @@
 """How containers are classified, and when their volumes are changed without a question."""
 
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
 from etcdpilot.diagnosing.database.histories import answering_copies

@@ -1,7 +1,8 @@
 """The start of somebody else's member shows damage, and the next round cannot read that again."""
 
 import json
-from dataclasses import dataclass, replace
+from copy import replace
+from dataclasses import dataclass
 from unittest.mock import AsyncMock, Mock
 
 import pytest

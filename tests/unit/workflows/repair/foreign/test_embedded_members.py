@@ -1,7 +1,7 @@
 """A snapshot for k3s, RKE2 or k0s is built only on request, and only of stopped members."""
 
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

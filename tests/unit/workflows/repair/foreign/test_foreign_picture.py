@@ -1,6 +1,6 @@
 """How the members of other people's units are classified."""
 
-from dataclasses import replace
+from copy import replace
 
 from etcdpilot.diagnosing.faults.matched_members import matched_members
 from etcdpilot.model.edits import Rejoin, ServiceEdit

@@ -1,6 +1,6 @@
 """What `repair --yes` does to other people's units, and what it leaves to an option or a person."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

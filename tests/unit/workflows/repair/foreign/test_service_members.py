@@ -1,6 +1,6 @@
 """When other people's services are rebuilt, and what happens to members from before that."""
 
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock
 
 import pytest

@@ -2,7 +2,7 @@
 
 import fcntl
 import os
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 

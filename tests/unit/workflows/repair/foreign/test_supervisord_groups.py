@@ -1,6 +1,7 @@
 """`supervisorctl update` restarts a whole group, so no repair runs it beside other programs."""
 
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from unittest.mock import AsyncMock, Mock
 
 import pytest

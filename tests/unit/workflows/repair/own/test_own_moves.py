@@ -1,7 +1,7 @@
 """What `repair --yes` runs for a cluster file, and what it leaves to an option or a person."""
 
 from contextlib import AsyncExitStack, nullcontext
-from dataclasses import replace
+from copy import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,7 @@
 """How the members of a cluster file are classified."""
 
 import json
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 

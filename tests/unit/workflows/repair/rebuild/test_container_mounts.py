@@ -1,7 +1,7 @@
 """A container that its unit creates is rebuilt only in the directory that it has last used."""
 
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -4,7 +4,7 @@ import errno
 import os
 import shutil
 from collections import Counter
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 

@@ -4,7 +4,7 @@ import asyncio
 import fcntl
 import os
 import shutil
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
 
