@@ -15,6 +15,7 @@ from etcdpilot.features.lint.command import as_text
 from etcdpilot.files import user_files
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs import pem
+from etcdpilot.libs.certificate_dates import periods
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.pem_text import PemError
@@ -133,7 +134,7 @@ def chains():
 
 def read_chain(data):
     assert pem.certificates(pem.certificates(data)) == pem.certificates(data)
-    pem.periods(data)
+    periods(data)
 
 
 DATABASES, LOGS = (lambda: [data_files.sample("db")]), (lambda: [data_files.sample("wal")])

@@ -1,25 +1,19 @@
 """The reader for files of certificates and keys, in the forms in which people save them.
 
 It accepts untidy PEM (`pem_text.py`), DER, and certificates and a key in one file. It returns PEM
-as OpenSSL writes it. cryptography is loaded only for DER, for dates, and to sort a chain.
+as OpenSSL writes it. cryptography is loaded only for DER, and to sort a chain.
 """
 
 from contextlib import suppress
-from datetime import datetime
 
 lazy from cryptography import x509
 lazy from cryptography.hazmat import asn1
-
-# The function that `cryptography.x509` exports. Importing that package would make `status`, which
-# needs only the dates, a fifth slower.
-lazy from cryptography.hazmat.bindings._rust import x509 as parser
 
 from etcdpilot.libs.pem_text import (
     CERTIFICATE,
     KEY,
     REQUEST,
     Block,
-    PemError,
     certificates_among,
     key_among,
     lacking,
@@ -90,16 +84,6 @@ def certificate_request(data: bytes) -> bytes:
 def private_key(data: bytes) -> bytes:
     """The first key of a file, which is the one that Go uses. PemError without one."""
     return key_among(read_blocks(data)).pem
-
-
-def periods(data: bytes) -> list[tuple[datetime, datetime]]:
-    """From when and until when each certificate of a file is valid. PemError without one."""
-    blocks = certificate_blocks(data)
-    try:
-        parsed = [parser.load_der_x509_certificate(block.der) for block in blocks]
-        return [(each.not_valid_before_utc, each.not_valid_after_utc) for each in parsed]
-    except ValueError, x509.InvalidVersion:
-        raise PemError("It contains a block that is not an X.509 certificate.") from None
 
 
 def certificate_blocks(data: bytes) -> list[Block]:

@@ -149,19 +149,21 @@ def test_apisix_goes_on_trusting_the_cas_of_the_system(cluster, folder, setting:
     assert cas(trusted_by_apisix(file)) == expected
 
 
-@pytest.mark.parametrize("kind", ["bundle", "link", "usual name", "only ours"])
+@pytest.mark.parametrize("kind", ["bundle", "link", "usual name", "der", "only ours"])
 def test_only_a_file_with_nothing_but_our_cas_stays_the_trust_file(cluster, folder, kind: str):
     named = folder / ("own/ca.crt" if kind == "usual name" else "named.pem")
     named.parent.mkdir(exist_ok=True)
     if kind == "link":
         named.symlink_to(folder / "ca.crt")
+    elif kind == "der":
+        named.write_bytes(ssl.PEM_cert_to_DER_cert(other_ca("company")))
     else:
         others = "" if kind == "only ours" else other_ca("company")
         named.write_text((folder / "ca.crt").read_text() + others)
-    before = named.read_text()
+    before = named.read_bytes()
     file = use(cluster, "patroni", folder, PATRONI.format(ca=named, folder=folder))
     cluster.run("apply", "--yes")
-    assert named.read_text() == before and named.is_symlink() == (kind == "link")
+    assert named.read_bytes() == before and named.is_symlink() == (kind == "link")
     if kind == "link" and os.geteuid():
         return  # links of other users than root are not even read
     now = Path(yaml.safe_load(file.read_text())["etcd3"]["cacert"])

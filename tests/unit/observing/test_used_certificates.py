@@ -1,13 +1,15 @@
 """The dates of certificates in files of others."""
 
 import ssl
+import subprocess
+import sys
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import trustme
 
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.libs import pem
+from etcdpilot.libs.certificate_dates import periods
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
@@ -38,7 +40,18 @@ def report(after_days, **files):
 def test_dates_are_read_in_both_forms_of_time(year):
     begin, end = datetime(1971, 2, 3, tzinfo=UTC), datetime(year, 4, 5, 6, 7, 8, tzinfo=UTC)
     leaf = trustme.CA().issue_cert("a.invalid", not_before=begin, not_after=end)
-    assert pem.periods(leaf.private_key_and_cert_chain_pem.bytes()) == [(begin, end)]
+    assert periods(leaf.private_key_and_cert_chain_pem.bytes()) == [(begin, end)]
+
+
+def test_the_dates_are_read_without_the_slow_part_of_cryptography():
+    program = """if True:
+        import sys
+        from etcdpilot.observing.installed.dated_certificates import certificates_in
+        print(certificates_in(sys.stdin.buffer.read()).value.end, "cryptography.x509" in sys.modules)
+    """
+    ca = authority("a", 1)
+    printed = subprocess.check_output([sys.executable, "-c", program], input=ca.certificate_pem)
+    assert printed.decode() == f"{ca.certificate.not_valid_after_utc} False\n"
 
 
 @pytest.mark.parametrize("data", [b"", b"text", ssl.DER_cert_to_PEM_cert(b"\x30\x00").encode()])

@@ -4,11 +4,12 @@ from etcdpilot.libs import pem
 from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.used_certificates import DatedCertificates
+lazy from etcdpilot.libs.certificate_dates import periods
 
 
 def certificates_in(data: bytes) -> Known[DatedCertificates] | Unknown:
     try:
         content = pem.certificates(data)
-        return Known(DatedCertificates(content, tuple(pem.periods(content))))
+        return Known(DatedCertificates(content, tuple(periods(content))))
     except PemError as error:
         return Unknown(str(error))

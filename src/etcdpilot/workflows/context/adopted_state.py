@@ -21,7 +21,8 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.libs.pem import periods, private_key
+from etcdpilot.libs.certificate_dates import periods
+from etcdpilot.libs.pem import private_key
 from etcdpilot.libs.pem_text import mentions_key
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import SpecEdit

@@ -11,7 +11,7 @@ from copy import replace
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport.probe_deadlines import scaled
-from etcdpilot.libs import pem
+from etcdpilot.libs.certificate_dates import periods
 from etcdpilot.pki.certificate_parser import chain_or_nothing
 
 TRIAL_SECONDS = 1.5
@@ -23,7 +23,7 @@ def common_credentials(of_hosts: Sequence[TlsCredentials]) -> TlsCredentials | N
 
     def rank(own: TlsCredentials) -> tuple[bool, int, float]:
         signers = {ca for ca in set(cas) if chain_or_nothing(own.certificate, ca)}
-        end = pem.periods(own.certificate)[0][1]
+        end = periods(own.certificate)[0][1]
         return own.ca in signers, sum(ca in signers for ca in cas), end.timestamp()
 
     whole = [each for each in of_hosts if each.certificate and each.ca]
