@@ -8,7 +8,7 @@ STAMP   := $(VENV)/.installed
 CHECKS  := $(VENV)/.check
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-unit test-all test-long test-latest lab docs dist release image check format lock proto bench bench-all bench-setup faults clean
+.PHONY: help up down test test-unit test-all test-long test-latest durations lab docs dist release image check format lock proto bench bench-all bench-setup faults clean
 
 help:                   ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | while IFS="$$(printf '\t')" read -r name text; do \
@@ -29,11 +29,14 @@ WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
 NOT_QUICK     := -m "not quick or lab"
 
 # The third process works while a test waits for etcd. Each further one would have to import all tests, too.
-test: $(STAMP)          ## test the most important things in 3 to 5 minutes; needs no root
+test: $(STAMP)          ## run the fast unit tests, and samples with simulated and real etcd, in about 2 minutes; needs no root
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 3 -m "quick and not lab" $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m "not lab" tests/unit tests/scenarios
+
+durations: test         ## renew tests/durations.tsv, by which `make test` chooses; also takes the times of the last `make test-all`
+	@$(BIN)/python -m tests.support.durations
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
 .PHONY: test-with-etcd test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts

@@ -87,7 +87,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if not config.getoption("numprocesses"):
         config.pluginmanager.register(ProcessorTimes())
     if not is_worker(config):
-        config.pluginmanager.register(FileTimes())
+        config.pluginmanager.register(FileTimes(quick_tests.is_timed_by_this_run))
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:

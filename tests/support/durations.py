@@ -1,15 +1,16 @@
 """A plugin of pytest that records the time of each test file, and starts the slowest files first.
 
-Runs with `--record-times` update `build/durations.tsv`. The order comes from the copy of that file
-in tests/, so that it is the same on every machine. The columns are seconds: elapsed, on a
-processor, and the rest, which a file has waited for something, or for a free processor.
+Runs with `--record-times` update `build/durations.tsv`, and `make durations` takes its rows into
+the record in tests/. Only the record decides, so that every machine does the same. The columns are
+seconds: elapsed, on a processor, and the rest, which a file has waited for something, or for a free
+processor.
 """
 
 from __future__ import annotations
 
 import fcntl
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,8 @@ from lab.support.extent import LONG
 from lab.support.paths import ROOT, TESTS
 from tests.support.processor_time import ProcessorClock
 
-KNOWN = TESTS / ("durations-long.tsv" if LONG else "durations.tsv")
+RECORD = TESTS / "durations.tsv"
+KNOWN = TESTS / "durations-long.tsv" if LONG else RECORD
 MEASURED = ROOT / "build" / "durations.tsv"
 PRINTED_FILES = 10
 
@@ -26,6 +28,12 @@ PRINTED_FILES = 10
 def parse_times(text: str) -> dict[str, float]:
     rows = (line.split("\t") for line in text.splitlines())
     return {file: float(seconds) for seconds, *_, file in rows}
+
+
+def parse_processor_times(text: str) -> dict[str, float]:
+    """Where the kernel has hidden a processor time, the elapsed time stands in for it."""
+    rows = (line.split("\t") for line in text.splitlines())
+    return {file: float(elapsed if used == "nan" else used) for elapsed, used, _, file in rows}
 
 
 def row(file: str, elapsed: float, processor: float) -> str:
@@ -74,9 +82,12 @@ def processor_seconds(report: pytest.TestReport) -> float:
 
 
 class FileTimes:
-    """Adds up the setup, the call and the teardown of the tests of each file."""
+    """Adds up the setup, the call and the teardown of the tests of each file.
 
-    def __init__(self) -> None:
+    `is_saved` leaves out the files of which this run has only a sample."""
+
+    def __init__(self, is_saved: Callable[[str], bool]) -> None:
+        self.is_saved = is_saved
         self.elapsed: Counter[str] = Counter()
         self.processor: Counter[str] = Counter()
 
@@ -86,10 +97,11 @@ class FileTimes:
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         slowest_first = self.elapsed.most_common()
-        rows = [row(file, elapsed, self.processor[file]) for file, elapsed in slowest_first]
+        rows = {file: row(file, elapsed, self.processor[file]) for file, elapsed in slowest_first}
         terminalreporter.section(f"slowest files; {MEASURED.relative_to(ROOT)} has all")
-        terminalreporter.write("seconds\tCPU\twaiting\n" + "".join(rows[:PRINTED_FILES]))
-        save(rows)
+        printed = list(rows.values())[:PRINTED_FILES]
+        terminalreporter.write("seconds\tCPU\twaiting\n" + "".join(printed))
+        save(line for file, line in rows.items() if self.is_saved(file))
 
 
 def save(rows: Iterable[str]) -> None:
@@ -101,3 +113,13 @@ def save(rows: Iterable[str]) -> None:
         text = updated_table(table.read(), rows)
         table.truncate(0)
         table.write(text)
+
+
+def renew_record() -> None:
+    measured = MEASURED.read_text().splitlines(keepends=True)
+    RECORD.write_text(updated_table(RECORD.read_text(), measured))
+    print(f"renewed {len(measured)} rows of {RECORD.relative_to(ROOT)}")
+
+
+if __name__ == "__main__":
+    renew_record()

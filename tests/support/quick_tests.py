@@ -1,67 +1,47 @@
-"""Divides the tests between `make test` and the rest of `make test-all`, so none runs twice."""
+"""Divides the tests between `make test` and the rest of `make test-all`, so none runs twice.
+
+`make test` takes each file of unit tests that needs little processor time by `durations.tsv`. Of
+the simulation and the tests with real etcd, it takes the samples that are marked `quick`.
+"""
 
 from __future__ import annotations
 
+from functools import cache
 from pathlib import Path
 
 import pytest
 
 from lab.support.etcd_versions import quick_versions
+from lab.support.extent import QUICK
+from tests.support.durations import RECORD, file_name, parse_processor_times
 from tests.support.rotation import is_release, parameters_of
 
 QUICK_FOLDERS = ("tests/unit/", "tests/scenarios/")
-# These read the whole source, fuzz, try every state, or run many commands.
-# `make test-all` runs them.
-SLOW_UNIT_TESTS = (
-    "tests/unit/cli/test_conventions.py",
-    "tests/unit/cli/test_one_way.py",
-    "tests/unit/cli/test_warnings.py",
-    "tests/unit/clusterfile/test_cluster_file_hostile.py",
-    "tests/unit/diagnosing/test_doctor.py::test_a_failed_probe_adds_no_cause",
-    "tests/unit/diagnosing/test_observed.py::test_a_failed_probe",
-    "tests/unit/features/dashboard/test_dashboard_history.py",
-    "tests/unit/features/lint/test_lint_understanding.py",
-    "tests/unit/features/operator/test_operator_manifests.py",
-    "tests/unit/files/test_one_reader.py",
-    "tests/unit/kube/test_kube_api.py",
-    "tests/unit/libs/test_go_templates.py",
-    "tests/unit/libs/test_kubernetes_values.py",
-    "tests/unit/planning/test_existing_cluster.py::test_planning_again_after_every_cut_off",
-    "tests/unit/planning/test_plans.py::test_after_an_interruption_at_any_step",
-    "tests/unit/planning/test_repair_table.py::test_every_state_leads_to_health_without_harm[3-4]",
-    "tests/unit/planning/test_rotation.py::test_an_interrupted_ca_rotation",
-    "tests/unit/planning/test_rotation.py::test_leaving_out_any_step",
-    "tests/unit/planning/test_upgrades.py::test_upgrades_and_downgrades_interrupted_at_any_step",
-    "tests/unit/project/test_architecture.py",
-    "tests/unit/project/test_benchmarks.py",
-    "tests/unit/project/test_fuzzing.py",
-    "tests/unit/project/test_long_run.py",
-    "tests/unit/project/test_named_codes.py",
-    "tests/unit/project/test_suggested_commands.py",
-    "tests/unit/project/test_terms.py",
-    "tests/unit/project/test_typed_advice.py",
-    "tests/unit/project/test_without_kubernetes.py",
-    "tests/unit/workflows/repair/rebuild/test_rebuild_readings.py",
-    "tests/unit/workflows/repair/rebuild/test_service_rebuild.py",
-    "tests/unit/workflows/test_command_table.py",
-    "tests/unit/workflows/test_rebuild_order.py",
-    "tests/unit/workflows/test_thousand_days.py",
-    "tests/unit/workflows/test_unwritten_histories.py",
-)
+MOST_SECONDS = 3
 
 
-def is_listed_as_quick(test_id: str) -> bool:
-    return test_id.startswith(QUICK_FOLDERS) and not test_id.startswith(SLOW_UNIT_TESTS)
+@cache
+def recorded_seconds() -> dict[str, float]:
+    return parse_processor_times(RECORD.read_text())
+
+
+def is_quick_file(file: str) -> bool:
+    """A file without a recorded time is quick, so that its author sees it run."""
+    return file.startswith(QUICK_FOLDERS) and recorded_seconds().get(file, 0) <= MOST_SECONDS
+
+
+def is_timed_by_this_run(file: str) -> bool:
+    """`make test` times its own files, and `make test-all` the others."""
+    return is_quick_file(file) == QUICK
 
 
 def may_have_quick_tests(path: Path, root: Path) -> bool:
-    is_listed = is_listed_as_quick(path.relative_to(root).as_posix())
-    return is_listed or b"mark.quick" in path.read_bytes()
+    return is_quick_file(path.relative_to(root).as_posix()) or b"mark.quick" in path.read_bytes()
 
 
 def mark(item: pytest.Item) -> None:
     """Add the marks by which the Makefile selects. `make test` runs "quick and not lab"."""
-    if is_listed_as_quick(item.nodeid):
+    if is_quick_file(file_name(item.nodeid)):
         item.add_marker(pytest.mark.quick)
     for value in parameters_of(item).values():
         if is_release(value) and value.version not in map(str, quick_versions()):

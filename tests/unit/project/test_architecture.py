@@ -301,6 +301,6 @@ def test_each_generator_has_the_name_of_its_command():
 
 
 def test_no_unit_test_leaves_itself_out_of_the_quick_tests():
-    """CI would never run it. Slow files belong in SLOW_UNIT_TESTS of quick_tests.py."""
+    """CI would never run it. `make durations` takes a slow file out of `make test`."""
     for path in (ROOT / "tests/unit").rglob("*.py"):
         assert not re.search(r"skipif\(\s*QUICK", path.read_text()), path
