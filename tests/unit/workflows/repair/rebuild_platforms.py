@@ -12,6 +12,7 @@ from etcdpilot.hosts.data_directory.disk_room import MEASURE
 from etcdpilot.hosts.data_directory.member_data import SEAL, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.scripts.failed_start_scripts import GLANCE
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.next_step import Means, Repair
@@ -47,10 +48,14 @@ PLATFORMS = SERVICES, CONTAINERS, CHART, EMBEDDED, DIRECTORY = (
 MANAGERS = {CONTAINERS: Engine(), EMBEDDED: K3s()}
 WRITES = (request(4, b"precious", b"kept"),)
 REBUILD = Repair(fault(), Remedy(), means=Means.DATA, move=Move(Cure.REBUILD))
+# Scripts would wait for the disk, and look into each process and socket of the other tests.
+IDLE_PROGRAMS = "sync() { :; }; pidof() { :; }; ss() { :; }\n"
+GLANCE_AT_NO_PROCESS = GLANCE.replace("/proc/locks", "/dev/null")
 
 
 class Machine(LocalMachine):
-    """Is this machine under another name. Its lock, free space and systemd are pretended."""
+    """Is this machine under another name. Its lock, free space and systemd are pretended, and
+    it does not see the members of other tests."""
 
     is_remote = True
 
@@ -65,7 +70,8 @@ class Machine(LocalMachine):
             return b"disk\0%d disk 9 9 %d 50%% /\0" % (1, self.site.free_kib) * 3
         if script.startswith("systemctl is-active"):
             return b"inactive"
-        said = await LocalMachine().run(doing, f"sync() {{ :; }}\n{script}", *words, **options)
+        script = IDLE_PROGRAMS + script.replace(GLANCE, GLANCE_AT_NO_PROCESS)
+        said = await LocalMachine().run(doing, script, *words, **options)
         if script.endswith(SEAL):
             self.site.after_staging()
         return said
