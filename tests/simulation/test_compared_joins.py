@@ -1,5 +1,7 @@
 """A new member votes only if all keys of the voters were read, and are the same."""
 
+from itertools import product
+
 import pytest
 
 from lab.generators.simulate.actions import fault
@@ -7,10 +9,19 @@ from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import followable
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.world import raft
+from lab.support.extent import long_case
 from tests.simulation.story_steps import must
 
 KEY, LARGE = b"/balance", 300 << 20
 UNREAD = "REF-059"
+LEADER_AND_FOLLOWER = ("etcd-0", "etcd-1")
+
+
+def each_pair(first, second, third):
+    """Give CI four of the eight cases, in which each pair of values occurs."""
+    for a, b, c in product((0, 1), repeat=3):
+        values = first[a], second[b], third[c]
+        yield values if (a + b + c) % 2 else long_case(*values)
 
 
 def fill(user, size=LARGE):
@@ -69,9 +80,9 @@ def test_a_replacement_does_not_vote_for_the_wrong_value_of_a_large_leader(begin
     assert not wrong_voters(user) and not why_unhealthy(user)
 
 
-@pytest.mark.parametrize("size", [0, LARGE], ids=["small", "large"])
-@pytest.mark.parametrize("wrong", ["etcd-0", "etcd-1"], ids=["leader", "follower"])
-@pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])
+@pytest.mark.parametrize(
+    ("in_pods", "wrong", "size"), [*each_pair((False, True), LEADER_AND_FOLLOWER, (0, LARGE))]
+)
 def test_a_cluster_grows_only_after_the_repair_of_a_voter_that_differs(begin, in_pods, wrong, size):
     user = fill(begin(tls="off", in_pods=in_pods), size)
     data_of(user, wrong).wrong_key = KEY
@@ -92,9 +103,10 @@ def test_an_external_learner_is_not_promoted_beside_a_large_leader_that_differs(
     assert len(voters(user)) == 3
 
 
-@pytest.mark.parametrize("size", [0, LARGE], ids=["small", "large"])
-@pytest.mark.parametrize("way_on", ["again", "removal"])
-@pytest.mark.parametrize("unread", ["etcd-0", "etcd-1"], ids=["leader", "follower"])
+@pytest.mark.parametrize(
+    ("unread", "way_on", "size"),
+    [*each_pair(LEADER_AND_FOLLOWER, ("again", "removal"), (0, LARGE))],
+)
 def test_a_voter_whose_keys_cannot_be_read_blocks_the_promotion(begin, unread, way_on, size):
     user = fill(begin(tls="off"), size)
     data_of(user, unread).is_unreadable = True
