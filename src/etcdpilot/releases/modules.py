@@ -64,6 +64,7 @@ def build(
             run(
                 "build",
                 "-trimpath",
+                "-gcflags=all=-dwarf=false",  # the linker would drop it
                 "-ldflags",
                 "-s -w",
                 "-o",
