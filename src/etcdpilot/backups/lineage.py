@@ -62,7 +62,7 @@ class Lineage(Struct, frozen=True):
                 x.cluster_id + suffix,
                 datetime.fromisoformat(x.until),
                 x.revision,
-                bool(x.may_run),
+                x.may_run,
                 x.partly_seen,
             )
             for x in state.former()

@@ -6,28 +6,25 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
-from copy import replace
 from pathlib import Path
 from typing import Any
 
 from msgspec import Struct
 
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.revisions import UNSEEN_BUMP
 from etcdpilot.model.state.operations import (
     OpenOperation,
     OperationKind,
-    ReplacedMember,
     operation_about,
 )
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.state.migrate import known_format, pending_writes, present_content, present_note
 from etcdpilot.state.record_types import Family, Note, PairRecords, Record, Stored
 from etcdpilot.state.records import (
     AUTHORITIES,
-    BEING_DESTROYED,
     CLIENT_CA,
     FORMER,
     IDENTITY,
@@ -37,11 +34,6 @@ from etcdpilot.state.records import (
     OPERATOR,
     OPERATOR_CERTIFICATE,
     OPERATOR_KEY,
-    PAUSED,
-    REPLACED,
-    RESTORE,
-    REVISION,
-    ROTATION,
     Identity,
     damaged,
 )
@@ -76,22 +68,22 @@ class StateFolder:
         return f"{type(self).__name__}({str(self.root)!r})"
 
     def read[Value](self, record: Stored[Value]) -> Value:
-        """SpecError if it is damaged, unless it is declared to count as missing then."""
+        """SpecError if it is damaged, unless it is declared to count as missing then. Refused if
+        a newer etcdpilot has written the state."""
+        assumed = self._assumed.get(record.name)
         try:
-            content = self.store.read(record.name)
+            if assumed is not None and assumed.before == self.store.read(record.name):
+                return record.value_of(assumed.content, self.places)
+            return self.stored(record)
         except OSError as error:
             if not isinstance(record, Note):
                 raise
             instead: Value = record.instead(self.places, f"{error.strerror}.")
             return instead
-        assumed = self._assumed.get(record.name)
-        if assumed is not None and assumed.before == content:
-            content = assumed.content
-        return record.value_of(content, self.places)
 
-    def stored[Value](self, record: Record[Value]) -> Value:
+    def stored[Value](self, record: Stored[Value]) -> Value:
         """Read a record without what is assumed about it."""
-        return record.value_of(self.store.read(record.name), self.places)
+        return record.value_of(present_content(record, self.store.read, self.places), self.places)
 
     def names(self, family: Family) -> list[str]:
         assumed = (name.rpartition("/") for name in self._assumed)
@@ -122,13 +114,18 @@ class StateFolder:
 
     def note[Value](self, note: Note[Value], value: Value) -> None:
         """Replace a note. This needs no lock."""
+        known_format(self.store.read, self.places)
         self.store.update(note.name, lambda _: note.content_of(value))
 
     def amend[Value](self, note: Note[Value], change: Callable[[Value], Value]) -> None:
         """Change a note in one step, because others may change it at the same time."""
-        self.store.update(
-            note.name, lambda before: note.content_of(change(note.value_of(before, self.places)))
-        )
+
+        def changed(before: bytes | None) -> bytes | None:
+            value = note.value_of(present_note(note.name, before, self.places), self.places)
+            return note.content_of(change(value))
+
+        known_format(self.store.read, self.places)
+        self.store.update(note.name, changed)
 
     def identity(self) -> Identity | None:
         return self.read(IDENTITY)
@@ -139,12 +136,8 @@ class StateFolder:
         return self.store.read(FORMER.name) is not None
 
     def former(self) -> tuple[Former, ...]:
-        """Return the identities before restores. Earlier releases did not record whether they had
-        seen the old cluster, but the revision shows a restore that has not."""
-        revision = self.read(REVISION)
-        was_unseen = revision is not None and revision.highest > UNSEEN_BUMP
-        recorded = self.read(FORMER)
-        return tuple(replace(x, may_run=was_unseen) if x.may_run is None else x for x in recorded)
+        """Return the identities before restores."""
+        return self.read(FORMER)
 
     def operator(self) -> KeptPair | None:
         """The client certificate of etcdpilot."""
@@ -152,10 +145,8 @@ class StateFolder:
         return KeptPair(*new) if new else self.pair(OPERATOR)
 
     def operations(self) -> tuple[OpenOperation, ...]:
-        """The open ones, also those of earlier releases."""
-        own = self.read(OPERATIONS)
-        released = (each for _, each in released_operations(self.read))
-        found = (*own, *(each for each in released if not operation_about(each.kind, own)))
+        """The open ones."""
+        found = self.read(OPERATIONS)
         if operation_about(OperationKind.ROTATION, found) or not (lost := self.lost_rotation()):
             return found
         return (*found, OpenOperation.of_rotation(lost))
@@ -257,12 +248,20 @@ class LockedState(StateFolder):
         self._is_held = False
 
     def write[Value](self, record: Record[Value], value: Value) -> None:
-        """The value that a missing record has deletes it."""
-        self._write(record.name, record.content_of(value))
+        """The value that a missing record has deletes it.
 
-    def _write(self, name: str, content: bytes | None) -> None:
+        A `file_record` is written as it is given, also in a state of an older format: an import
+        brings its own format number.
+        """
+        self._write(record.name, record.content_of(value), migrates=record.kind is not bytes)
+
+    def _write(self, name: str, content: bytes | None, *, migrates: bool = True) -> None:
         assert self._is_held, f"{name} is written without the lock"
         self._assumed.pop(name, None)
+        pending = pending_writes(self.store.read, self.places) if migrates else {}
+        if name in pending or content != self.store.read(name):
+            for other, migrated in pending.items():
+                self.store.write(other, migrated)
         if content != self.store.read(name):
             self.store.write(name, content)
 
@@ -287,14 +286,7 @@ class LockedState(StateFolder):
         self._replace_operation(subject)
 
     def _replace_operation(self, kind: OperationKind, *new: OpenOperation) -> None:
-        """The files of earlier releases are deleted after their content was copied, and before an
-        operation is closed. So a crash neither loses one, nor brings one back."""
-        before = self.operations()
-        if released := [record for record, _ in released_operations(self.read)]:
-            self.write(OPERATIONS, before)
-            for record in released:
-                self.write(record, record.missing)
-        others = (each for each in before if each.kind.subject is not kind.subject)
+        others = (each for each in self.operations() if each.kind.subject is not kind.subject)
         self.write(OPERATIONS, (*others, *new))
 
     def write_operator(self, pair: KeptPair, client_ca: str) -> None:
@@ -332,21 +324,3 @@ def state_home() -> Path:
 
 def root_without_file(cluster_id: str) -> Path:
     return state_home() / "clusters" / cluster_id
-
-
-def released_operations(
-    read: Callable[[Record[Any]], Any],
-) -> Iterator[tuple[Record[Any], OpenOperation]]:
-    """Yield the unfinished work that earlier releases have noted, each with its own record."""
-    if (restore := read(RESTORE)) and not restore.done:
-        yield RESTORE, OpenOperation.of_restore(restore)
-    if (rotation := read(ROTATION)) and rotation.phase is not RotationPhase.DONE:
-        yield ROTATION, OpenOperation.of_rotation(rotation)
-    if read(BEING_DESTROYED) is not None:
-        yield BEING_DESTROYED, OpenOperation(OperationKind.DESTROY, ("destroy",))
-    if paused := read(PAUSED):
-        yield PAUSED, OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=paused)
-    if urls := read(REPLACED):
-        members = tuple(ReplacedMember(name, peer_url=url) for name, url in urls.items())
-        arguments = ("member", "replace", members[-1].name)
-        yield REPLACED, OpenOperation(OperationKind.REPLACEMENT, arguments, members=members)

@@ -1,10 +1,6 @@
 """Exports a state directory to one encrypted file, for another machine or as a backup.
 
 The file is a JSON object of names and contents, encrypted with age and a passphrase.
-
-Exports of earlier releases are still read: a line that names the format, a salt, a nonce, and
-AES-256-GCM over that object. The key is scrypt's of the passphrase (2^17 rounds of 1 KiB blocks).
-The first line and the salt are authenticated, too.
 """
 
 from __future__ import annotations
@@ -15,6 +11,7 @@ import json
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import write_private
@@ -24,6 +21,7 @@ from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.migrate import OLD_RECORDS, decrypt_old_export, is_old_export, migrate
 from etcdpilot.state.paused import note_paused, paused_programs
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, file_record
@@ -31,6 +29,7 @@ from etcdpilot.state.records import (
     BACKUP_KEY,
     CONTROLLER,
     EXPORTED,
+    FORMAT_NUMBER,
     FORMER,
     FRESH_IMPORT,
     GENERATION,
@@ -44,9 +43,8 @@ from etcdpilot.state.restores import token_hash, unfinished
 from etcdpilot.state.serials import with_own_serials
 from etcdpilot.state.store import unused_folder
 
-MAGIC = b"etcdpilot state 1\n"
-SALT, NONCE = 16, 12
-ROUNDS, BLOCKS = 1 << 17, 8
+ROUNDS, BLOCKS = 1 << 17, 8  # of scrypt
+COPIED = (*EXPORTED, *OLD_RECORDS)
 SIGNATURE = "signature"  # beside the records, in a copy that is stored with backups
 AGE_KEY = re.compile(rb"AGE-SECRET-KEY-1[0-9A-Z]{58}")
 WRONG = "The passphrase is wrong, or the file was changed."
@@ -74,8 +72,8 @@ def payload_of(state: StateFolder) -> bytes:
 
 
 def exported_records(state: StateFolder) -> dict[str, bytes]:
-    """Their contents by name, also of damaged ones."""
-    names = sorted(record.name for each in EXPORTED for record in state.records_of(each))
+    """Their contents by name, as they are stored: also damaged, or in an older format."""
+    names = sorted(record.name for each in COPIED for record in state.records_of(each))
     contents = {name: state.read(file_record(name)) for name in names}
     return {name: content for name, content in contents.items() if content is not None}
 
@@ -84,29 +82,23 @@ def is_exported(name: str) -> bool:
     folder, _, own = name.rpartition("/")
     return any(
         each.folder == folder and each.has(own) if isinstance(each, Family) else each.name == name
-        for each in EXPORTED
+        for each in COPIED
     )
 
 
 def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
     """Decrypt an export. Returns contents by name. Raises SpecError if it is not an export, or the
     passphrase is wrong."""
-    from cryptography.exceptions import InvalidTag
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
     if is_age(data):
         return files_of(_decrypted(data, passphrase, where), where)
-    begin = len(MAGIC) + SALT
-    if not data.startswith(MAGIC) or len(data) <= begin + NONCE:
+    if not is_old_export(data):
         raise SpecError(
             f"{where} is not an exported state directory.",
             remedy=f"Use a file that {mention('state export FILE')} wrote.",
         )
-    head, nonce, sealed = data[:begin], data[begin : begin + NONCE], data[begin + NONCE :]
-    try:
-        payload = AESGCM(derived_key(passphrase, head[-SALT:])).decrypt(nonce, sealed, head)
-    except InvalidTag:
-        raise SpecError(f"The passphrase does not decrypt {where}.", why=WRONG) from None
+    payload = decrypt_old_export(data, partial(derived_key, passphrase))
+    if payload is None:
+        raise SpecError(f"The passphrase does not decrypt {where}.", why=WRONG)
     return files_of(payload, where)
 
 
@@ -122,12 +114,14 @@ def _decrypted(data: bytes, passphrase: str, where: str) -> bytes:
 
 
 def files_of(payload: bytes, where: str) -> dict[str, bytes]:
-    """SpecError for files that do not belong in a state directory."""
+    """Return the records in the present format. Raises Refused for a newer one, and SpecError for
+    files that do not belong in a state directory."""
     try:
         found = {name: base64.b64decode(text) for name, text in json.loads(payload).items()}
     except ValueError, TypeError, AttributeError, RecursionError:
         raise SpecError(f"{where} does not contain a state directory.") from None
     found.pop(SIGNATURE, None)
+    found = migrate(found, RecordPlaces(Path(where)))
     if odd := [name for name in found if not is_exported(name)]:
         raise SpecError(
             f"{where} contains {odd[0]}, which does not belong in a state directory.",
@@ -187,9 +181,10 @@ def import_state(
         paused = paused_programs(state)
     arguments = arguments or ("state", "import", str(Path(where).absolute()))
     state.note(IMPORTING, OpenOperation(OperationKind.IMPORT, arguments))
-    found = with_own_backup_keys(found, state)
+    found = with_own_backup_keys(migrate(found, RecordPlaces(Path(where))), state)
     found = with_own_serials(found, exported_records(state), state.places)
     aside = set_aside(state, found)
+    state.write(file_record(FORMAT_NUMBER.name), found.get(FORMAT_NUMBER.name))
     for name in sorted(
         found, key=lambda name: (name == IDENTITY.name, name.endswith(".crt"), name)
     ):
@@ -233,7 +228,7 @@ def set_aside(state: LockedState, found: dict[str, bytes]) -> Path | None:
     to a folder of this machine."""
     # Hosts refuse a machine that forgets that it has taken over.
     # The imported serial numbers include ours, which an interruption must not lose.
-    staying = (CONTROLLER.name, SERIALS.name, REVOKED.name)
+    staying = (CONTROLLER.name, SERIALS.name, REVOKED.name, FORMAT_NUMBER.name)
     own = exported_records(state).items()
     names = [name for name, content in own if name not in staying and found.get(name) != content]
     return move_records(state, names, "before-import")

@@ -27,7 +27,7 @@ PARTS = {
 LEFT_OUT = (
     *(records.JOURNAL, records.GENERATION, records.CONTROLLER, records.PASSWORDS),
     *(records.CLIENTS, records.REQUESTS, records.BACKUP_SIGNING, records.BACKUP_KEY),
-    *(records.LINEAGE_SUFFIX, records.LOST_HOSTS),
+    *(records.LINEAGE_SUFFIX, records.LOST_HOSTS, records.FORMAT_NUMBER),
 )
 # Not a record: each clone has its own, also if the state is shared.
 HAD_HERE = "applied-here.json"

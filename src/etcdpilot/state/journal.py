@@ -22,7 +22,7 @@ class JournalEntry(Struct, frozen=True):
     event: str
     step: str
     why: str = ""
-    command: str = ""  # of a step that has started; earlier releases did not record it
+    command: str = ""  # of a step that has started
 
 
 class Journal:

@@ -8,14 +8,16 @@ from contextlib import contextmanager
 from datetime import datetime
 
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.migrate import known_format
 from etcdpilot.state.store import owner_of
 
 
 @contextmanager
 def locked(state: StateFolder, doing: str, now: datetime) -> Iterator[LockedState]:
     """Hold the lock while the block runs, and yield the only object that can write records. Raises
-    Busy if another process holds it."""
+    Busy if another process holds it, and Refused if a newer etcdpilot has written the state."""
     with state.store.locked(this_process(doing, now), now):
+        known_format(state.store.read, state.places)
         held = LockedState(state, doing)
         try:
             held.finish_operator()

@@ -4,6 +4,7 @@ The note is always in the local directory: only the cluster file leads to a shar
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from copy import replace
 from pathlib import Path
 
@@ -12,7 +13,6 @@ from msgspec import Struct
 from etcdpilot.model.json_values import AwareTime
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.notices import NotifySpec
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.record_types import Note
 from etcdpilot.state.store import RecordDirectory
 
@@ -39,13 +39,22 @@ NOTIFY_MEMORY = Note("notify.json", NotifyMemory, NotifyMemory(), if_damaged=Non
 
 
 def read_memory(root: Path) -> NotifyMemory:
+    """Read it also if the state is refused, because people must hear of that."""
     if not root.is_dir():
         return NotifyMemory()
-    return StateFolder(root, RecordDirectory(root)).read(NOTIFY_MEMORY)
+    folder = RecordDirectory(root)
+    with suppress(OSError):
+        return NOTIFY_MEMORY.value_of(folder.read(NOTIFY_MEMORY.name), folder.places)
+    return NotifyMemory()
 
 
 def amend_memory(root: Path, change: Callable[[NotifyMemory], NotifyMemory]) -> None:
-    StateFolder(root, RecordDirectory(root)).amend(NOTIFY_MEMORY, change)
+    folder = RecordDirectory(root)
+
+    def changed(before: bytes | None) -> bytes | None:
+        return NOTIFY_MEMORY.content_of(change(NOTIFY_MEMORY.value_of(before, folder.places)))
+
+    folder.update(NOTIFY_MEMORY.name, changed)
 
 
 def remember_notify(root: Path, file: Path, wanted: ClusterSpec) -> None:

@@ -53,6 +53,12 @@ class Identity(Struct, frozen=True):
         return names.get(plain_hex(member), member)
 
 
+class StateFormat(Struct, frozen=True):
+    """Says in which form the other records are stored: see `migrate.py`."""
+
+    format: int
+
+
 class HighestRevision(Struct, frozen=True):
     """That the cluster had reached at its last restore, or has begun with."""
 
@@ -143,6 +149,8 @@ def damaged_operation(places: RecordPlaces, name: str, why: str) -> SpecError:
 
 MachineDocuments = tuple[dict[str, Any], ...]  # members of a cluster file
 
+FORMAT_NUMBER = Record[StateFormat | None]("format.json", StateFormat, None, if_damaged=None)
+
 # ---- the cluster ----
 
 IDENTITY = Record[Identity | None]("identity.json", Identity, None, if_damaged=damaged_record)
@@ -151,7 +159,7 @@ FORMER = Record[tuple[Former, ...]]("former.json", tuple[Former, ...], (), if_da
 REVISION = Record[HighestRevision | None]("revision.json", HighestRevision, None, if_damaged=None)
 # Which machine manages it. Generation 0 until another one has taken over.
 CONTROLLER = Record("controller.json", Controller, Controller(), if_damaged=None)
-# Of the last change that this state knows. None in states of earlier releases.
+# Of the last change that this state knows.
 GENERATION = Record[Generation | None]("generation.json", Generation, None, if_damaged=None)
 # The result of discovery or DNS for the first start.
 BOOTSTRAP = Record[ResolvedBootstrap | None](
@@ -242,17 +250,13 @@ OPERATIONS = Record[tuple[OpenOperation, ...]](
 )
 # A rolling change that is unfinished, or has failed.
 ROLLOUT = Record[Rollout | None]("rollout.json", Rollout, None, if_damaged=None)
-# The last ones that were finished. Earlier releases have also kept unfinished ones here.
+# The last ones that were finished.
 RESTORE = Record[Restore | None]("restore.json", Restore, None, if_damaged=damaged_operation)
 ROTATION = Record[Rotation | None]("rotation.json", Rotation, None, if_damaged=damaged_operation)
 # The consumers that a restore has stopped, or could not restart.
 CONSUMER_RESTARTS = Record(
     "consumer-restarts.json", ConsumerRestarts, ConsumerRestarts(), if_damaged=None
 )
-# Only earlier releases have written these.
-BEING_DESTROYED = file_record("being-destroyed")
-PAUSED = Record[tuple[str, ...]]("paused.json", tuple[str, ...], (), if_damaged=None)
-REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}, if_damaged=None)
 
 # ---- notes ----
 

@@ -32,7 +32,7 @@ from etcdpilot.state.records import (
 def unfinished(state: StateFolder) -> Restore | None:
     """Return the restore or recovery that has begun to stop members and is not complete, or None.
 
-    Earlier releases wrote the record before the first step. Such a record counts from the switch.
+    A record that names no replaced cluster counts from the switch.
     """
     operation = state.operation(OperationKind.RESTORE)
     restore = operation.restore if operation else None
@@ -134,7 +134,7 @@ def forget_preparation(state: LockedState) -> None:
 def forget_called_off(state: LockedState) -> None:
     """Forget a recorded restore that binds nobody, because the old cluster has gone on since.
 
-    That is a recovery before its switch, or what an earlier release has recorded too early.
+    That is a recovery before its switch, or a record that names no replaced cluster.
     """
     operation = state.operation(OperationKind.RESTORE)
     restore = operation.restore if operation else None

@@ -3,9 +3,9 @@
 They are stored with each backup. Making one needs no secret, so a timer can do it. Reading one
 needs the private key, which is a file, or is derived from a passphrase.
 
-A copy for a key of age or SSH is a plain file of age. Keys from a passphrase, and those of earlier
-releases, use HPKE (RFC 9180). The first line of such a copy names the format and the generation of
-the machine that made it. It is authenticated.
+A copy for a key of age or SSH is a plain file of age. Keys from a passphrase, and bare X25519
+keys in base64, use HPKE (RFC 9180). The first line of such a copy names the format and the
+generation of the machine that made it. It is authenticated.
 """
 
 from __future__ import annotations

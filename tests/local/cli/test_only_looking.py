@@ -69,7 +69,7 @@ def test_a_saved_plan_of_a_new_cluster_records_only_its_token_and_an_empty_list(
     place = (*new_cluster(cluster)[:2], "--state", str(tmp_path / "state"))
     cluster.run("plan", *place, "--out", str(tmp_path / "plan.json"))
     written = {path.name for path in (tmp_path / "state").iterdir()}
-    assert written == {"identity.json", "revoked.json", "lock", ".gitignore"}
+    assert written == {"format.json", "identity.json", "revoked.json", "lock", ".gitignore"}
     token = json.loads((tmp_path / "state" / "identity.json").read_text())["token"]
     cluster.run("plan", *place, "--out", str(tmp_path / "again.json"))
     assert json.loads((tmp_path / "state" / "identity.json").read_text())["token"] == token

@@ -4,11 +4,11 @@ renewals and during a rotation of the CA."""
 from __future__ import annotations
 
 import errno
+import json
 import os
 import shutil
 import stat
 import struct
-from copy import replace
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from pathlib import Path
@@ -294,9 +294,17 @@ def test_a_first_certificate_that_could_not_be_written_is_never_watched(state, t
 
 def test_the_end_of_a_certificate_that_an_earlier_release_replaced_is_estimated(state, tmp_path):
     issue(state, tmp_path)
-    (client,) = issued_clients(state)
-    (former,) = look_at_client(replace(client, replaces="f1"), state).record.former
+    file = state.root / "clients.json"
+    (stored,) = json.loads(file.read_text())
+    (state.root / "format.json").unlink()
+    file.write_text(json.dumps([stored | {"replaces": "f1"}]))
+    (former,) = look_at_client(*issued_clients(state), state).record.former
     assert former.is_estimate and (former.not_after - NOW).days == 121
+
+    never_written = {"fingerprint": "f2", "replaces": stored["fingerprint"]}
+    file.write_text(json.dumps([stored | never_written]))
+    copies = look_at_client(*issued_clients(state), state).record.copies
+    assert [each.fingerprint for each in copies] == [stored["fingerprint"]]
 
 
 def test_a_key_for_a_group_stays_readable_where_others_could_replace_it(state, tmp_path):

@@ -15,7 +15,8 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import KeptPair, StateFolder
-from etcdpilot.state.export import MAGIC, derived_key, export_state, import_state, opened_export
+from etcdpilot.state.export import derived_key, export_state, import_state, opened_export
+from etcdpilot.state.migrate import OLD_EXPORT
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.state.stored_states import newest_of_cluster, stored_copies
@@ -79,13 +80,13 @@ def test_another_passphrase_does_not_open_it(state: StateFolder) -> None:
     "name", ["../../etc/passwd", "/etc/passwd", "authorities/../../x.key", "cluster.yaml"]
 )
 def test_an_import_writes_nothing_but_a_state(name: str) -> None:
-    head, nonce = MAGIC + bytes(16), bytes(12)
+    head, nonce = OLD_EXPORT + bytes(16), bytes(12)
     payload = b'{"identity.json": "e30=", "%s": "e30="}' % name.encode()
     with pytest.raises(SpecError, match="does not belong in a state directory"):
         opened_export(
             head
             + nonce
-            + AESGCM(derived_key("p", head[len(MAGIC) :])).encrypt(nonce, payload, head),
+            + AESGCM(derived_key("p", head[len(OLD_EXPORT) :])).encrypt(nonce, payload, head),
             "p",
             "file",
         )

@@ -27,8 +27,7 @@ from etcdpilot.planning.commands.open_operations import (
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.paused import note_resumed, paused_programs
-from etcdpilot.state.places import RecordPlaces
-from etcdpilot.state.records import IDENTITY, RESTORE, Identity
+from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
 from etcdpilot.state.rotation import ended_rotation, note_rotation
 from etcdpilot.workflows.change.open_operations import binding_operations
@@ -38,7 +37,7 @@ from tests.support.states import RecordsInMemory
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 # What commit e9ccf877 has left when it was interrupted.
 LEFT = {path.name: path.read_bytes() for path in Path(__file__).parent.glob("stored/unfinished/*")}
-BEGUN = RESTORE.value_of(LEFT["restore.json"], RecordPlaces(Path()))
+BEGUN = StateFolder(Path(), RecordsInMemory(LEFT)).operation(OperationKind.RESTORE).restore
 OPERATIONS = (
     OpenOperation(OperationKind.FIRST_START, ("apply",)),
     OpenOperation(OperationKind.REPLACEMENT, ("member", "replace", "a")),
@@ -175,7 +174,12 @@ def test_a_crash_between_any_two_writes_neither_loses_an_operation_nor_brings_on
         assert left - len(still_open) in (0, 1)
         left, store.writes_left = len(still_open), None
         finish_all(state)
-        assert set(store.contents) == {"identity.json", "restore.json", "rotation.json"}
+        assert set(store.contents) == {
+            "format.json",
+            "identity.json",
+            "restore.json",
+            "rotation.json",
+        }
         assert last_restore(state).done and ended_rotation(state) == NOW
         assert json.loads(store.contents["rotation.json"])["phase"] == "settled"
     assert left == 0

@@ -341,6 +341,15 @@ def test_a_run_without_a_valid_file_says_so_once(prod, text):
     assert (prod.timer(), prod.timer()) == (["recovery"], [])
 
 
+def test_a_timer_that_is_older_than_its_state_says_so_once(prod):
+    prod.write(prod.notify)
+    assert prod.timer() == []
+    (prod.root / "format.json").write_text('{"format": 99}')
+    assert (prod.timer(), prod.timer()) == (["problem"], [])
+    (prod.root / "format.json").unlink()
+    assert prod.timer() == ["recovery"]
+
+
 def test_the_last_working_notify_stands_in_for_a_broken_one(prod, monkeypatch):
     prod.write(prod.notify)
     prod.must("upkeep run --test-message")

@@ -352,6 +352,13 @@ REFUSALS: dict[str, Explanation] = {
         "A revocation list has only serial numbers, so the certificate stays valid.",
         "Put the client's present certificate back where `pki client` wrote it, or run `etcdpilot pki rotate-ca`.",
     ),
+    # The state
+    "REF-075": Explanation(
+        "A newer etcdpilot has written the state",
+        "The state, or this copy of it, has a higher format number than this etcdpilot knows.",
+        "This etcdpilot could misread it, so it neither reads nor changes it. The members are not affected.",
+        "Upgrade etcdpilot on this machine. In Kubernetes, upgrade the operator too.",
+    ),
     # Keys and measurements
     "REF-050": Explanation(
         "The dashboard is read-only",

@@ -24,7 +24,7 @@ UNSEEN_BUMP = 1000 * BUMP
 class RevisionFloor(Struct, frozen=True):
     """What is known of the revisions that clients can have seen.
 
-    `unrecorded_restores`: those of earlier releases of etcdpilot. Each has added up to BUMP.
+    `unrecorded_restores`: those whose revision the state lacks. Each has added up to BUMP.
     `raises`: False if the user keeps the revision of the snapshot.
     `by_etcd`: whether the restore tool of the cluster's release can raise it.
     `by_clock`: the bound for a snapshot of another cluster, whose later revisions are unknown. That

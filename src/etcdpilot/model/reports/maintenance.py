@@ -250,7 +250,7 @@ class UpkeepRecord(Struct, frozen=True):
     """What is known between runs."""
 
     tasks: tuple[TaskRecord, ...] = ()
-    problems: tuple[OpenProblem, ...] | None = None  # None: an earlier release has written it
+    problems: tuple[OpenProblem, ...] = ()
     begun: Task | None = None  # a long task that runs now, or in which the last run was killed
 
     def of(self, task: Task) -> TaskRecord | None:
@@ -285,12 +285,7 @@ class UpkeepRecord(Struct, frozen=True):
     @property
     def open_problems(self) -> tuple[OpenProblem, ...]:
         """List each problem once for every task that has found it."""
-        if self.problems is not None:
-            return self.problems
-        problems: tuple[OpenProblem, ...] = ()
-        for each in self.tasks:
-            problems = problems_after(problems, each.result, each.ended)
-        return problems
+        return self.problems
 
     @property
     def distinct_problems(self) -> tuple[OpenProblem, ...]:

@@ -1,7 +1,7 @@
 """Turns kept copies into the events that have left them: restores, rebuilds and rejoins.
 
 The record of this machine says which copies share a history, and which is the best. Copies that it
-does not know, from another machine or an earlier release, are grouped by their times.
+does not know, such as those from another machine, are grouped by their times.
 """
 
 from __future__ import annotations

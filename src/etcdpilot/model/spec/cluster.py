@@ -141,8 +141,8 @@ class Dns(Struct, frozen=True):
 Bootstrap = Static | Discovery | Dns
 
 
-# Where etcd's binaries are installed, and where earlier releases of etcdpilot did that. SELinux
-# labels all below `lib` as libraries, even a `bin` there, and confines a service that runs one.
+# Where etcd's binaries are installed, and where hosts may still have them. SELinux labels all
+# below `lib` as libraries, even a `bin` there, and confines a service that runs one.
 LIBRARIES = ("libexec/etcdpilot", "lib/etcdpilot")
 
 

@@ -37,7 +37,7 @@ class Notice(Struct, frozen=True):
     task: str = ""
     severity: Severity | None = None  # of a problem, or of what a recovery leaves of it
     deadline: AwareTime | None = None
-    at: AwareTime | None = None  # None: an earlier release has sent it
+    at: AwareTime | None = None  # None if it is not known
     count: int = 1  # of the findings in it
     wordings: tuple[str, ...] = ()  # digests of the errors that were sent with this key
 

@@ -16,7 +16,7 @@ class Drift(Struct, frozen=True):
 
     reference: str
     fields: tuple[str, ...] = ()
-    may_be_old: bool = False  # an earlier release wrote the object, and tolerated such edits
+    may_be_old: bool = False  # the object lacks our mark, so the edit may have been tolerated
     cuts_off_clients: bool = False
     has_reached_member: bool = False  # its pod was made from the edited template
 

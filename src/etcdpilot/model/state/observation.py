@@ -133,7 +133,7 @@ class Marker(Struct, frozen=True):
     member_ids: tuple[tuple[str, str], ...]  # name, hex ID
     token_hash: str
     last_index: int
-    last_run: LastRun | None = None  # None from an older etcdpilot, or before the first start
+    last_run: LastRun | None = None  # None if no start is recorded on the host
     peer_endpoints: tuple[str, ...] = ()  # client URLs of the other members, which its guard asks
 
 

@@ -44,7 +44,7 @@ class ClientCopy(Struct, frozen=True):
     authority_key_id: str
     not_before: AwareTime
     not_after: AwareTime
-    is_estimate: bool = False  # an earlier release has replaced it, and kept no dates
+    is_estimate: bool = False  # its dates were not recorded
 
 
 class IssuedClient(Struct, frozen=True):
@@ -61,9 +61,8 @@ class IssuedClient(Struct, frozen=True):
     not_after: str
     directory: str
     owner: tuple[int, int] | None = None  # user and group of the files, if others were named
-    replaces: str = ""  # fingerprint of the certificate before it; only earlier releases wrote it
     announced: bool = True  # False until the user knows that a rotation has renewed it
-    machine: str = ""  # the host name of the one that has `directory`; earlier releases wrote none
+    machine: str = ""  # the host name of the one that has `directory`, if that is known
     organisation: tuple[tuple[str, str], ...] = ()  # the subject without the common name
     in_place: bool = False  # the client reads the files in `directory`, so writing delivers them
     shares_key: bool = False  # with the group of `directory`
@@ -99,7 +98,6 @@ class IssuedClient(Struct, frozen=True):
             authority_key_id=facts.authority_key_id or "",
             not_before=facts.not_before.isoformat(),
             not_after=facts.not_after.isoformat(),
-            replaces="",
         )
 
     def after(self, former: Sequence[ClientCopy]) -> IssuedClient:

@@ -41,8 +41,6 @@ class Programs(Struct, frozen=True):
     patroni: tuple[str, ...] = ()  # where each Patroni cluster has its keys: /service/NAME
     kubernetes: bool = False
     patroni_leaders: tuple[tuple[str, str], ...] = ()  # such a prefix, and its leader key's value
-    patroni_hosts: tuple[str, ...] = ()  # only the records of earlier releases have these two
-    kubernetes_hosts: tuple[str, ...] = ()
 
     def unlisted(
         self, consumers: Collection[ConsumerSpec], prefixes: Collection[tuple[str, str]]
@@ -119,7 +117,7 @@ class RestoreSource(Struct, frozen=True):
     seen: int = 0  # the highest revision that the cluster is known to have reached
     bump: int = 0  # what takes the revision of its last record above that; 0 to keep it
     accepted_loss: tuple[str, ...] = ()  # what it lacks of the logs of survivors, in sentences
-    auth: AuthObservation | None = None  # None in the records of earlier releases
+    auth: AuthObservation | None = None  # None if it is not known
     auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
     old_logs: OldLogs | None = None  # of a recovery, until it starts the new cluster
     v2_keys: int = 0  # that its backup has beside it
@@ -179,7 +177,7 @@ class Restore(Struct, frozen=True):
     def auth_differences(self, wanted: AuthSpec | None) -> AuthDifferences | None:
         """Return how the restored authentication differs from what is expected, or None.
 
-        It does only if the cluster file has no `auth`, or an earlier release began the restore.
+        It does only if the restore has no `auth` of its own, as without one in the cluster file.
         """
         if self.auth is not None or self.source.auth is None:
             return None
@@ -243,7 +241,7 @@ class Former(Struct, frozen=True):
     token_hash: str
     until: str  # ISO 8601
     revision: int = 0  # up to which the stores had its data then
-    may_run: bool | None = None  # it is not known to have ended; None from earlier releases
+    may_run: bool = False  # it is not known to have ended
     partly_seen: bool = False  # the restore has not seen its hosts, or one of its stores
     restored: int = 0  # the revision with which the next cluster began, before it was raised
 
@@ -258,7 +256,7 @@ class GivenUpCopy(Struct, frozen=True):
     is_of_kubernetes: bool = False
     name: str = ""  # of the kept copy; empty until it is set aside
     noted_at: AwareTime | None = None
-    command: str = ""  # that has replaced it; earlier releases did not record that
+    command: str = ""  # that has replaced it, if that is known
     event: str = ""  # its short name, once the change has ended
     successor: str | None = None  # the backup, kept copy or member whose data takes its place
 

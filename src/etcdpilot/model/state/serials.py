@@ -58,7 +58,7 @@ class OwnedCertificate(Struct, frozen=True):
     """A certificate with one of its owners. Those of `profile: shared` have several."""
 
     owner: KeyOwner
-    serial: str  # empty: an earlier release has issued it, and its file is gone
+    serial: str  # empty: it was not recorded, and the file of the certificate is gone
     fingerprint: str
     authority_key_id: str
     not_after: AwareTime

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.state.recorded_state import ClientCopy, IssuedClient
+from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.serials import KeyOwner, OwnedCertificate, Serials
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
@@ -58,11 +58,12 @@ def look_at_client(client: IssuedClient, state: StateFolder) -> SeenClient:
         text = read_regular(Path(client.paths[0]))
         facts = read_certificate(text)
     except OSError, SpecError:
-        return SeenClient(with_estimate(client), None)
+        return SeenClient(client, None)
     if facts.fingerprint == client.fingerprint:
-        return SeenClient(with_estimate(client).with_certificate(facts), facts)
-    if facts.fingerprint == client.replaces:  # an earlier release has recorded, but not written
         return SeenClient(client.with_certificate(facts), facts)
+    if [(x.fingerprint, x.is_estimate) for x in client.former] == [(facts.fingerprint, True)]:
+        # The renewal was recorded, but its files were never written.
+        return SeenClient(client.with_certificate(facts).after(()), facts)
     if not is_same_client(facts, text, client, state):
         return SeenClient(client, None, other=facts)
     is_watched = client.is_written and not client.in_place
@@ -89,18 +90,6 @@ def is_same_client(
     except OSError, SpecError:
         return False
     return has_key and bool(chain_or_nothing(text, state.read(CLIENT_CA) or b""))
-
-
-def with_estimate(client: IssuedClient) -> IssuedClient:
-    """Add the certificate that an earlier release has replaced. Its timer did that when a third of
-    the lifetime was left."""
-    if not client.replaces:
-        return client
-    newest = client.newest
-    lifetime = newest.not_after - newest.not_before
-    ends = newest.not_before + lifetime / 3
-    former = ClientCopy(client.replaces, newest.authority_key_id, ends - lifetime, ends, True)
-    return replace(client, replaces="", former=(former,))
 
 
 def read_regular(path: Path) -> bytes:
