@@ -96,8 +96,12 @@ def test_a_terminating_volume_keeps_its_claim_and_the_only_member_passes_its_dat
     user = begin(in_pods=True, members=1)
     delete_claim_and_volume(user)
     advice = user.type("doctor").text
-    assert "Retain" in advice and "finalizers" not in advice and "member replace" not in advice
+    assert (
+        "Retain" in str(advice)
+        and "finalizers" not in str(advice)
+        and "member replace" not in str(advice)
+    )
     for command in ("backup save", "member add NAME", "member remove etcd-0"):
-        assert command in advice
+        assert command in str(advice)
         assert user.type(command.replace("NAME", "etcd-1")).code == 0, user.transcript[-1]
     assert why_unhealthy(user) == ""

@@ -139,11 +139,11 @@ def test_the_only_member_on_a_lost_node_comes_back_from_a_backup(begin, command)
     fault(user, "lose", 0)
     user.world.pass_time(60)
     advice = user.type(command).text
-    assert "add a second member" in advice and "member replace" not in advice, advice
+    assert "add a second member" in str(advice) and "member replace" not in str(advice), advice
     with user.site.editing() as document:
         document["members"] = 2
     for each in ("restore latest --lost etcd-0", "member remove etcd-0"):
-        assert f"etcdpilot {each}" in advice
+        assert f"etcdpilot {each}" in str(advice)
         result = user.type(each)
         assert result.code == 0, result.text
     require_settled(user)

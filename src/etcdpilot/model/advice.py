@@ -510,11 +510,6 @@ class Remedy:
     def __hash__(self) -> int:
         return hash(str(self))
 
-    if not TYPE_CHECKING:  # Released for other programs. In our code, mypy refuses it.
-
-        def __contains__(self, text: str) -> bool:
-            return text in str(self)
-
     def __str__(self) -> str:
         return rendered(self.checked(), UNSELECTED)
 

@@ -274,7 +274,7 @@ async def test_a_watch_that_leaves_out_a_revision_is_noticed(
         await site.client.kv.put("lost", "1")
         await site.write(3)
     await is_exact(site, periods=2)
-    assert "left out revision 2" in site.note.gaps[0].why
+    assert "left out revision 2" in str(site.note.gaps[0].why)
 
 
 async def test_a_watch_that_leaves_out_one_event_is_found_by_the_hash(

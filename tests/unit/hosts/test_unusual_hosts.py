@@ -72,7 +72,7 @@ async def test_the_cluster_file_decides_about_new_host_keys_before_the_ssh_confi
             await connected(login, SshSettings("127.0.0.1", values))
     assert known.exists() is is_recorded
     remedy = unreachable("a", login, failed.value).remedy
-    assert ("remove `host-keys: strict`" in remedy) is (in_file == "strict")
+    assert ("remove `host-keys: strict`" in str(remedy)) is (in_file == "strict")
 
 
 def test_a_recorded_machine_has_host_keys_that_earlier_releases_can_read() -> None:

@@ -11,7 +11,6 @@ import pytest
 
 from etcdpilot.clusterfile import cache
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.json_values import from_json
 from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafCertificate, Text
 from etcdpilot.observing.starts.causes import cause_in
@@ -290,8 +289,3 @@ def test_a_damaged_record_of_a_published_digest_is_ignored(entry, content):
     assert archives.remembered_digest(address) == "ab" * 32
     archives.record_path(address).write_bytes(content)
     assert archives.remembered_digest(address) == ""
-
-
-def test_programs_can_still_search_in_advice():
-    advice = Remedy("Start the member.")
-    assert "member" in advice and "host" not in advice

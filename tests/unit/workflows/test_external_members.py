@@ -239,7 +239,7 @@ async def test_no_server_is_removed_while_systemd_would_restart_it(removal, mana
 async def test_a_server_with_an_unknown_unit_is_removed_only_if_down(removal, manager, unit, more):
     assert (await removal("VVV", manager, unit, **more)).refusals
     plan = await removal("DVV", manager, unit, **more)
-    assert not plan.refusals and "disable its service" in plan.warnings[-1]
+    assert not plan.refusals and "disable its service" in str(plan.warnings[-1])
 
 
 @pytest.mark.parametrize("manager", [K0s(), None])

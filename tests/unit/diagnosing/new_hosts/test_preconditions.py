@@ -76,7 +76,7 @@ def test_hosts_with_the_same_firewall_share_its_commands(firewall, commands):
     links = (CLOSED, replace(CLOSED, source="etcd-2"), replace(CLOSED, target="etcd-2"))
     firewalls = {"etcd-1": firewall, "etcd-2": firewall} if firewall else {}
     one, other = findings([], links, firewalls, PEER_PORTS)
-    assert one.remedy == other.remedy and "the hosts of etcd-1 and etcd-2" in one.remedy
+    assert one.remedy == other.remedy and "the hosts of etcd-1 and etcd-2" in str(one.remedy)
     assert [each.line() for each in Remedy(one.remedy).commands] == commands
 
 

@@ -67,7 +67,7 @@ def test_a_health_check_is_replaced_only_if_its_program_is_missing(
     check = EngineCheck(False, True, 3, output, tuple(command.split()))
     container = replace(member(tmp_path, 2), manager=Engine("store", check=check))
     first = diagnose(cluster_evidence(installed=(container,)))[0]
-    assert first.rule == "CONS-016" and advice in first.remedy
+    assert first.rule == "CONS-016" and advice in str(first.remedy)
 
 
 def test_a_stopped_control_plane_is_an_error_although_etcd_serves(tmp_path):

@@ -131,7 +131,7 @@ def test_a_shared_line_does_not_get_the_url_of_one_member():
         text += f"  {name}:\n    image: etcd\n    environment:\n      <<: *all\n"
         text += f"      ETCD_INITIAL_ADVERTISE_PEER_URLS: http://{name}:2380\n"
     (finding,) = found_in(text, "a.yml")
-    assert not finding.edits and "2 members share line 2" in finding.remedy
+    assert not finding.edits and "2 members share line 2" in str(finding.remedy)
 
 
 def test_loopback_is_no_cure_for_an_address_that_others_cannot_reach():
@@ -139,7 +139,7 @@ def test_loopback_is_no_cure_for_an_address_that_others_cannot_reach():
     (finding,) = found_in(
         f"{text}ETCD_INITIAL_ADVERTISE_PEER_URLS=http://localhost:2380\n", "a.env"
     )
-    assert not finding.edits and "localhost" not in finding.remedy
+    assert not finding.edits and "localhost" not in str(finding.remedy)
 
 
 @pytest.mark.parametrize(("replicas", "count"), [(1, 0), (3, 1)])

@@ -66,7 +66,7 @@ async def test_data_is_given_up_as_a_whole_only_with_its_clearance(steps, cleara
 async def test_a_dead_host_is_named_and_not_asked_again(monkeypatch):
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(side_effect=AssertionError))
     plan = await gated(RESTORE, replace(WHOLE, unread=(C,)))
-    assert not plan.refusals and C in plan.warnings[0]
+    assert not plan.refusals and C in str(plan.warnings[0])
 
 
 @cases(
