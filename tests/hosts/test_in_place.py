@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.model.edits import AccessEdit, Rejoin
-from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.errors import Busy, ClusterFailed, Refused
 from etcdpilot.model.plans.events import Done
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.context.over_ssh import through_hosts
@@ -115,6 +115,13 @@ def test_a_harmful_edit_is_taken_back_and_reaches_no_second_member(site):
             correct(site, edits_of)
         assert refused.value.code == code
     assert processes(site) == before
+
+    site.stop(site.hosts[1])  # without a quorum, only the hosts can hold a lock
+    lock = "/run/etcdpilot/repair.in-place.lock"
+    site.hosts[0].run(f"mkdir -p {lock} && echo 'a colleague' >{lock}/owner")
+    with pytest.raises(Busy, match="a colleague"):
+        correct(site, setting({"snapshot-count": "7000"}, slice(1)))
+    assert files() == old_files
 
 
 @only_long

@@ -272,7 +272,10 @@ class ForeignMember(Struct, frozen=True):
                     await self.run("unmasking its unit", 'systemctl -q unmask -- "$1"', edit.unit)
 
     async def restore_files(self, correction: MemberCorrection) -> None:
-        """Give the files their old contents, owners and modes. A replaced binary stays."""
+        """Give the files their old contents, owners and modes.
+
+        A new binary stays, because the old one was missing or could not run.
+        """
         for edit in correction.edits:
             match edit:
                 case FileEdit(before=None):

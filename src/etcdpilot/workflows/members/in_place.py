@@ -21,6 +21,7 @@ from etcdpilot.state.records import Identity
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.interface import Change, Dialog, Goal
+from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.change.plan_loop import Stage
 from etcdpilot.workflows.change.stages import run_external_stage
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
@@ -41,13 +42,15 @@ async def correct_in_place(
 ) -> None:
     """Correct one group of members. `change` comes from `change_for`.
 
-    Without a quorum, or while it refuses writes, etcd cannot hold the lock. Then only this machine
-    is locked. The same holds if a member that may have split off answers alone, unless another is
-    to join it.
+    Their hosts are always locked, because etcd can hold no lock without a quorum, or while it
+    refuses writes. It gets none either if a member that may have split off answers alone, unless
+    another is to join it.
     """
+    edited = [x for x in config.installed if any(edit.target.is_for(x) for edit in edits)]
     async with AsyncExitStack() as held:
         opened = await held.enter_async_context(open_installed(config, edits))
         state = held.enter_context(locked(opened.state, COMMAND, opened.clock.now()))
+        on_hosts = await held.enter_async_context(machines_locked(x.machine for x in edited))
         record = held.enter_context(recorded(state, COMMAND, opened.clock.now))
         is_alone = len(opened.identity.member_ids) == 1 < len(config.installed)
         limits = (each.options.get("max-request-bytes", "") for each in config.installed)
@@ -57,6 +60,7 @@ async def correct_in_place(
         if can_lock and (not is_alone or any(isinstance(x, Rejoin) for x in edits)):
             context = await held.enter_async_context(hosts_locked(opened, state))
         else:
+            opened.lock = on_hosts
             context = with_lock(opened, state)
         await run_external_stage(Stage(context, change, dialog, record))
 

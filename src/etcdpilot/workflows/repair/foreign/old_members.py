@@ -25,8 +25,9 @@ from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
-from etcdpilot.workflows.repair.file_steps import file_steps
+from etcdpilot.workflows.repair.file_steps import Confirm, file_steps
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.files import keep_deleted_files
@@ -46,12 +47,18 @@ class OldMembers:
     stamp: str = field(default_factory=new_stamp)
 
     async def carry_out(self, repair: Repair, state: LockedState) -> None:
+        """Lock the hosts of the old members, and end those members."""
+        members = () if self.run.dry_run else self.supervisor.members.values()
+        async with machines_locked(each.machine for each in members) as locks:
+            await self.end(repair, state, locks.confirm)
+
+    async def end(self, repair: Repair, state: LockedState, confirm_lock: Confirm) -> None:
         """Stop the old members. Rename their data too, if none has run since it was compared."""
         members, clearance = self.supervisor.members, self.clearance(repair.consent)
         names, nodes = tuple(members), ControlPlanes(members.items())
         stop = VolumeAction.STOP_NODES if nodes.names else VolumeAction.STOP
         actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
-        with file_steps(self.run, state) as steps:
+        with file_steps(self.run, state, confirm_lock) as steps:
             if not await steps.agree([ChangeVolumes(each, names) for each in actions], clearance):
                 return
             async with steps.taking(stop):

@@ -27,9 +27,9 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import interrupted_source, note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
+from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.file_steps import FileSteps, file_steps
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import clients, files
 from etcdpilot.workflows.repair.rebuild.files import States
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite

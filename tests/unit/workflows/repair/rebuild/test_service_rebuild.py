@@ -26,10 +26,10 @@ from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import has_joined_as
+from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign import service_supervisor
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
-from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import clients, files
 from tests.unit.start_evidence import seen
 from tests.unit.workflows.repair.broken_clusters import Host

@@ -1,4 +1,4 @@
-"""Keeps two people from rebuilding one cluster at once. Without a quorum, etcd holds no lock."""
+"""Keeps two people from repairing one host at once. Without a quorum, etcd holds no lock."""
 
 import asyncio
 import os
@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from etcdpilot.applying.host_lock import HeldLock
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, lock_state
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
@@ -18,8 +19,8 @@ NAME = "repair.in-place"  # no cluster has such a name
 
 
 @dataclass
-class MachineLocks:
-    """Holds a lock on each host of a rebuild in place. A lock expires unless it is renewed."""
+class MachineLocks(HeldLock):
+    """Holds a lock on each host of a repair in place. A lock expires unless it is renewed."""
 
     owner: str
     held: list[MachineAccess] = field(default_factory=list)
