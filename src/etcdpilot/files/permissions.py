@@ -10,6 +10,7 @@ import grp
 import os
 import pwd
 import stat
+import struct
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,6 +19,7 @@ from pathlib import Path, PurePath
 
 from msgspec import Struct
 
+from etcdpilot.files.atomic_writes import acl_of
 from etcdpilot.libs.durable_files import make_directory as make_directory
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -34,6 +36,8 @@ DIRECTORY = os.O_DIRECTORY | os.O_NOFOLLOW | getattr(os, "O_PATH", os.O_RDONLY)
 STAFF = "staff"
 # On macOS, members of these groups can become root. Homebrew's directories belong to them.
 MAC_ADMINISTRATORS = ("wheel", "admin")
+# From linux/posix_acl.h: the bytes before the entries, and the tags of named users and groups.
+ACL_HEADER, ACL_USER, ACL_GROUP = 4, 0x02, 0x08
 
 
 class Weakness(Struct, frozen=True):
@@ -190,10 +194,28 @@ def find_weakness(
         if status.st_mode & stat.S_IWGRP and not is_private_group(status.st_gid, trusted):
             members = f"The members of the group {group_name(status.st_gid)}"
             return writable_by_others(place, status, members, "g-w", sticky=sticky)
+        if status.st_mode & stat.S_IWGRP and (writer := writer_by_acl(place, trusted)):
+            return writable_by_others(place, status, f"By an ACL, {writer}", "g-w", sticky=sticky)
     if there and not arrived:
         os.stat(path)  # raises the reason
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
     return None
+
+
+def writer_by_acl(place: str, trusted: frozenset[int]) -> str:
+    """Name an untrusted user or group that `setfacl` has allowed to write, or return "".
+
+    With an ACL, the group's bits of the mode limit all such entries. So `chmod g-w` ends them, and
+    a file with the mode 600 is private whatever they say.
+    """
+    for tag, rights, number in struct.iter_unpack("<HHI", acl_of(Path(place))[ACL_HEADER:]):
+        if not rights & os.W_OK:
+            continue
+        if tag == ACL_USER and number not in trusted:
+            return f"the user {user_name(number)}"
+        if tag == ACL_GROUP and not is_private_group(number, trusted):
+            return f"the group {group_name(number)}"
+    return ""
 
 
 def places_on_the_way(path: Path) -> Iterator[tuple[str, os.stat_result, bool]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import grp
 import os
 import shlex
+import struct
 import subprocess
 from copy import replace
 from pathlib import Path
@@ -15,7 +16,8 @@ import pytest
 from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.files import permissions
-from etcdpilot.files.permissions import find_weakness, is_private_group
+from etcdpilot.files.atomic_writes import ACL
+from etcdpilot.files.permissions import find_weakness, is_private_group, require_private
 from etcdpilot.files.user_files import read_text
 from etcdpilot.hosts.consumer_host import ThisMachine
 from etcdpilot.model.errors import Refused, SpecError
@@ -191,6 +193,25 @@ def test_a_group_may_write_only_if_it_is_the_users_own_and_nobody_else_is_in_it(
     assert find_weakness(tmp_path) is not None
     monkeypatch.undo()
     is_private_group.cache_clear()
+
+
+@pytest.mark.parametrize(
+    ("tag", "rights"), [(2, 6), (8, 6), (2, 4)], ids=["user", "group", "reader"]
+)
+def test_an_acl_counts_like_the_mode(tmp_path: Path, tag: int, rights: int) -> None:
+    secret = tmp_path / "password"
+    secret.touch()
+    entries = sorted([(1, 6, -1), (4, 0, -1), (tag, rights, NOBODY), (16, 6, -1), (32, 0, -1)])
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *each) for each in entries)
+    try:
+        os.setxattr(secret, ACL, acl)
+    except AttributeError, OSError:
+        pytest.skip("this file system has no POSIX ACLs")
+    with pytest.raises(SpecError, match="can change" if rights == 6 else "can read"):
+        require_private(secret, "the password")
+    if weakness := find_weakness(secret):
+        subprocess.run(shlex.split(remedy_of(str(weakness.remedy), "chmod")), check=True)
+    assert find_weakness(secret) is None
 
 
 def test_a_saved_plan_that_others_can_change_is_not_applied(folder: Folder, file: Path) -> None:
