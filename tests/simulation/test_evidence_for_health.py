@@ -1,7 +1,9 @@
 """A ✓ or a yes rests on what was checked: leases, the certificates of consumers, a backup."""
 
+import base64
 import json
 import os
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -13,7 +15,7 @@ from lab.generators.simulate.world.api import EtcdApi
 from lab.generators.simulate.world.calls import refusal
 from lab.generators.simulate.world.machine import File
 from lab.generators.simulate.world.store import Store
-from tests.simulation.story_steps import wait
+from tests.simulation.story_steps import must, wait
 
 PATRONI_CERTIFICATE = "/etc/patroni/etcd/patroni.crt"
 API_CERTIFICATE = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
@@ -74,6 +76,55 @@ def test_the_ca_file_of_an_api_server_must_accept_the_members(begin, is_right):
     files[API_CERTIFICATE] = File(company.issue(authority, "client")[0])
     files["/pki/ca.crt"] = File((authority if is_right else company.new_authority())[0])
     assert answer(doctor(user), "clients") == ("yes" if is_right else "no")
+
+
+@pytest.mark.parametrize(
+    ("setting", "expected"),
+    [
+        ("/pki/other.crt, conf/ours.crt", "yes"),
+        ("system,/pki/other.crt", "no"),
+        ("/pki/other.crt,/pki/other.crt", "no"),
+    ],
+)
+def test_one_of_the_ca_files_of_apisix_must_accept_the_members(begin, setting, expected):
+    user = begin(origin="adopted", members=1)
+    files, authority = user.world.machines[HOSTS[0]].files, user.site.authority
+    settings = {
+        "apisix": {"ssl": {"ssl_trusted_certificate": setting}},
+        "etcd": {"host": ["https://127.0.0.1:2379"], "tls": {"cert": "/pki/apisix.crt"}},
+    }
+    files["/usr/local/apisix/conf/config.yaml"] = File(json.dumps(settings).encode())
+    files["/usr/local/apisix/conf/ours.crt"] = File(authority[0])
+    files["/pki/apisix.crt"] = File(company.issue(authority, "client")[0])
+    for path in ("/pki/other.crt", "/etc/ssl/certs/ca-certificates.crt"):
+        files[path] = File(company.new_authority()[0])
+    refused = [x["what"] for x in doctor(user)["findings"] if x["rule"] == "TLS-010"]
+    assert ("no" if refused else "yes") == expected, refused
+
+
+def test_the_ca_in_the_secret_of_a_consumer_must_accept_the_members(begin):
+    user = begin(in_pods=True, members=1)
+    with user.site.editing() as document:
+        document["consumers"] = [{"program": "other", "name": "shop"}]
+    must(user, "apply")
+    assert answer(doctor(user), "clients") != "no"
+    secrets = user.world.kubernetes.objects.all("Secret")
+    (secret,) = (each for each in secrets if each["metadata"]["name"] == "prod-client-shop")
+    secret["data"]["ca.crt"] = base64.b64encode(company.new_authority()[0]).decode()
+    report = doctor(user)
+    assert (report["findings"][0]["rule"], answer(report, "clients")) == ("TLS-010", "no")
+    must(user, "apply")
+    assert answer(doctor(user), "clients") != "no"
+
+
+def test_a_backup_names_a_member_that_refuses_the_login(begin):
+    user = begin(auth=True, tls="off")
+    assert "refuses the login" not in must(user, "backup save")
+    _, _, apart = user.world.processes
+    users = {name: replace(x, password="other") for name, x in apart.store.users.items()}
+    apart.data.store = replace(apart.store, users=users)
+    said = user.site.run(("backup", "save"))
+    assert said.code == 0 and f"{apart.options['name']} refuses the login" in said.text
 
 
 @pytest.mark.parametrize(

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.etcd.errors import Denied
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.state.member_state import Denial
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.observing.members.member_status import denial, note_cluster, require_login
 
@@ -54,10 +56,21 @@ async def choose_source(connection: ClusterConnection, statuses: Statuses | None
     return max(candidates, key=lambda name: worth(candidates[name], foremost))
 
 
-def other_leaders(statuses: Statuses, source: str) -> list[str]:
-    """Name the leaders that `source` does not follow. Separate clusters can have the same ID."""
+def separate_clusters(statuses: Statuses, source: str) -> Iterator[str]:
+    """Warn of each member that may have keys which a snapshot of `source` lacks.
+
+    Separate clusters can have the same ID. They show by another leader, or by other users.
+    """
     answers = known_values(statuses.items())
-    return [x for x, y in answers.items() if y.is_leader and y.leader != answers[source].leader]
+    for name, status in answers.items():
+        if status.is_leader and status.leader != answers[source].leader:
+            yield f"{name} may lead a separate cluster, whose keys this backup lacks. Save it too, with --member {name}"
+    for name, refusal in statuses.items():
+        if isinstance(refusal, Denial):
+            yield (
+                f"{name} refuses the login that {source} accepts. It may be in a separate cluster, "
+                f"whose keys this backup lacks. See {mention('doctor')}."
+            )
 
 
 def worth(status: MemberStatus, foremost: int) -> tuple[bool, bool, bool, int]:
@@ -72,8 +85,10 @@ async def statuses_of(connection: ClusterConnection) -> Statuses:
             member = connection.client().at(connection.endpoints[name])
             answer = await member.maintenance.status(timeout=ANSWER_SECONDS)
             return note_cluster(connection, name, answer) or Known(answer)
-        except ClusterFailed as error:
+        except Denied as error:
             return denial(error.why or error.what, connection)
+        except ClusterFailed as error:
+            return Unknown(error.why or error.what)
 
     names = list(connection.endpoints)
     return dict(zip(names, await asyncio.gather(*(of(name) for name in names)), strict=True))

@@ -7,7 +7,7 @@ file also has a copy of each file that it trusted before. The copies follow thei
 
 import posixpath
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 
 from etcdpilot.libs.pem_text import CERTIFICATE, Block, PemError, has_der, text_blocks
@@ -82,10 +82,8 @@ def trusted_before(consumer: ConsumerSpec, files: Collection[FileObservation]) -
         setting = text_at(document_of(texts[consumer.file]), *APISIX_KEYS[0]) or SYSTEM
     except ValueError:
         return ()
-    home = posixpath.dirname(posixpath.dirname(consumer.file))  # of relative paths
     found: list[str] = []
-    for name in filter(None, (each.strip() for each in setting.split(","))):
-        path = name if name == SYSTEM else posixpath.normpath(posixpath.join(home, name))
+    for path in apisix_sources(consumer.file, setting):
         if path != consumer.combined:
             found.append(path)
         else:  # if it was deleted, the default of APISIX applies
@@ -93,6 +91,13 @@ def trusted_before(consumer: ConsumerSpec, files: Collection[FileObservation]) -
     return tuple(
         path for path in dict.fromkeys(found) if path.isprintable() and path != consumer.combined
     )
+
+
+def apisix_sources(file: str, setting: str) -> Iterator[str]:
+    """Yield the absolute paths, or `system`, that `ssl_trusted_certificate` lists in this file."""
+    home = posixpath.dirname(posixpath.dirname(file))  # of relative paths
+    for name in filter(None, (each.strip() for each in setting.split(","))):
+        yield name if name == SYSTEM else posixpath.normpath(posixpath.join(home, name))
 
 
 def copies_in(text: str) -> dict[str, str]:

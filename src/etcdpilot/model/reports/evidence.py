@@ -263,7 +263,7 @@ class Consumer(Struct, frozen=True):
     endpoints: tuple[str, ...]
     certificate: str = ""  # the path of its client certificate
     api: ClientApi = ClientApi.GRPC
-    authorities: str = ""  # the path of the CAs with which it checks the members
+    authorities: tuple[str, ...] = ()  # the paths of the CAs with which it checks the members
 
 
 class LivenessProbe(Struct, frozen=True):

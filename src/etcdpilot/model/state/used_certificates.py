@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from copy import replace
 from datetime import datetime
 
 from msgspec import Struct
 
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
 
 # The URLs whose scheme decides whether etcd uses the file, its option, and its purpose.
 OPTIONS = (
@@ -27,6 +28,11 @@ class DatedCertificates(Struct, frozen=True):
 
     pem: bytes
     periods: tuple[tuple[datetime, datetime], ...]
+
+    @staticmethod
+    def joined(files: Collection[DatedCertificates]) -> DatedCertificates:
+        periods = tuple(period for each in files for period in each.periods)
+        return DatedCertificates(b"".join(each.pem for each in files), periods)
 
     @property
     def end(self) -> datetime:
@@ -60,8 +66,18 @@ class UsedCertificate(Struct, frozen=True):
         file = UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
         return replace(file, is_of_consumer=True, endpoints=endpoints)
 
-    def trusting(self, path: str, content: Known[DatedCertificates] | Unknown) -> UsedCertificate:
-        """Add the file of CAs that the settings of this consumer name."""
+    def trusting(self, files: Mapping[str, Known[DatedCertificates] | Unknown]) -> UsedCertificate:
+        """Add the files of CAs that the settings of this consumer name, by path. They count as one.
+
+        A system has only some of the usual bundles, so one of these is enough.
+        """
+        if not files:
+            return self
+        read = known_values(files.items())
+        spare = () if read.keys().isdisjoint(SYSTEM_BUNDLES) else SYSTEM_BUNDLES
+        unread = [path for path in files if path not in read and path not in spare]
+        path = unread[0] if unread else ", ".join(read)
+        content = files[path] if unread else Known(DatedCertificates.joined(read.values()))
         return replace(self, trusts=UsedCertificate(path, None, self.used_by, content, False))
 
     def has_expired(self, now: datetime) -> bool:

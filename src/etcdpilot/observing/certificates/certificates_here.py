@@ -132,9 +132,7 @@ def of_consumers_on(
         if (path := consumer.certificate) and consumer.file not in listed:
             content = read(machine, path)
             file = UsedCertificate.of_consumer(path, consumer.program, content, consumer.endpoints)
-            if trusted := consumer.authorities:
-                file = file.trusting(trusted, read(machine, trusted))
-            yield file
+            yield file.trusting({each: read(machine, each) for each in consumer.authorities})
 
 
 def read(machine: MachineAccess, path: str) -> Known[DatedCertificates] | Unknown:

@@ -13,7 +13,7 @@ from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate
-from etcdpilot.observing.installed.consumers import apisix_authorities, consumers_in, document_of
+from etcdpilot.observing.installed.consumers import apisix_authorities, consumers_in
 from etcdpilot.observing.installed.dated_certificates import certificates_in
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 from etcdpilot.rendering.consumer_settings import read_settings
@@ -34,12 +34,13 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
         if consumer.secret is not None:
             from etcdpilot.observing.installed.consumer_files import look_at_secret
 
-            return of_client(usual, consumer.program.value, (await look_at_secret(consumer)).files)
+            files = (await look_at_secret(consumer)).files
+            return of_client(usual, consumer.program.value, files, trusted=(usual_ca,))
         async with open_consumer(consumer) as host:
             files = await host.look(paths, paths)
             path = next(iter(named_paths(consumer, files)[1:]), usual)
-            trusted = trusted_path(consumer, files)
-            if more := tuple(each for each in (path, trusted) if each and each not in paths):
+            trusted = trusted_paths(consumer, files)
+            if more := tuple(each for each in (path, *trusted) if each not in paths):
                 files = (*files, *await host.look(more, more))
     except (HostFailed, Refused) as error:
         return Unknown(error.summary)
@@ -47,12 +48,12 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
     return of_client(path, consumer.program.value, files, endpoints, trusted)
 
 
-def trusted_path(consumer: ConsumerSpec, files: Sequence[FileObservation]) -> str:
-    """Return the file of CAs with which it checks the members, if its settings name one."""
+def trusted_paths(consumer: ConsumerSpec, files: Sequence[FileObservation]) -> tuple[str, ...]:
+    """Return the files of CAs with which it checks the members, if its settings name any."""
     if consumer.program is Program.APISIX:
         text = next((file.text for file in files if file.path == consumer.file), "")
-        return apisix_authorities(document_of(text))
-    return next(iter(named_paths(consumer, files)), "")
+        return apisix_authorities(consumer.file, text)
+    return named_paths(consumer, files)[:1]
 
 
 def named_endpoints(consumer: ConsumerSpec, files: Iterable[FileObservation]) -> tuple[str, ...]:
@@ -74,7 +75,7 @@ async def of_consumers_beside(
     if not users:
         return []
     try:
-        trusted = filter(None, (each.authorities for each in users.values()))
+        trusted = (path for each in users.values() for path in each.authorities)
         files = (await driver.inspect(tuple(dict.fromkeys((*users, *trusted))))).files
     except HostFailed as error:
         why = Unknown(error.what)
@@ -90,11 +91,11 @@ def of_client(
     program: str,
     files: Sequence[FileObservation],
     endpoints: tuple[str, ...] = (),
-    trusted: str = "",
+    trusted: Sequence[str] = (),
 ) -> UsedCertificate:
-    """`trusted` is the path of its CAs, if that is known."""
+    """`trusted` has the paths of its CAs, if they are known."""
     client = UsedCertificate.of_consumer(path, program, content_of(path, files), endpoints)
-    return client.trusting(trusted, content_of(trusted, files)) if trusted else client
+    return client.trusting({each: content_of(each, files) for each in trusted})
 
 
 def content_of(path: str, files: Iterable[FileObservation]) -> Known[DatedCertificates] | Unknown:

@@ -58,7 +58,7 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     """`where` is the machine that has these files."""
     manifest = files.get(API_SERVER, "")
     certificate = "".join(CERTIFICATE.findall(manifest)[-1:])
-    trusted = "".join(AUTHORITIES.findall(manifest)[-1:])
+    trusted = tuple(AUTHORITIES.findall(manifest)[-1:])
     found = []
     for servers in SERVERS.findall(manifest):
         hosts = tuple(servers.split(","))
@@ -67,12 +67,13 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     for path in PATRONI:
         if path in files and (hosts := patroni_hosts(files[path])):
             document = document_of(files[path])
-            certificate, trusted = (patroni_file(document, key) for key in ("cert", "cacert"))
+            certificate, ca_file = (patroni_file(document, key) for key in ("cert", "cacert"))
+            trusted = (ca_file,) if ca_file else ()
             api = ClientApi.GATEWAY if mappings(document, "etcd3") else ClientApi.V2
             found.append(Consumer("Patroni", where, path, hosts, certificate, api, trusted))
     if hosts := apisix_hosts(files.get(APISIX, "")):
         certificate = apisix_certificate(document_of(files[APISIX]))
-        api, trusted = ClientApi.GATEWAY, apisix_authorities(document_of(files[APISIX]))
+        api, trusted = ClientApi.GATEWAY, apisix_authorities(APISIX, files[APISIX])
         found.append(Consumer("APISIX", where, APISIX, hosts, certificate, api, trusted))
     return tuple(found)
 
@@ -111,11 +112,25 @@ def apisix_certificate(document: Any) -> str:
     return absolute_or_empty(apisix_tls(document).get("cert"))
 
 
-def apisix_authorities(document: Any) -> str:
-    """Empty unless it verifies the members, and does so with one file."""
+def apisix_authorities(file: str, text: str) -> tuple[str, ...]:
+    """Return the paths of the CAs that these settings name, if APISIX verifies the members.
+
+    There are none if a variable is among them, whose value is not known.
+    """
+    from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
+    from etcdpilot.rendering.consumer_trust import SYSTEM, apisix_sources
+
+    document = document_of(text)
     sections = (ssl for at in mappings(document, "apisix") for ssl in mappings(at, "ssl"))
-    path = absolute_or_empty(next(sections, {}).get("ssl_trusted_certificate"))
-    return "" if "," in path or apisix_tls(document).get("verify") is False else path
+    setting = next(sections, {}).get("ssl_trusted_certificate")
+    if not isinstance(setting, str) or "$" in setting or not setting.isprintable():
+        return ()
+    if apisix_tls(document).get("verify") is False:
+        return ()
+    paths: list[str] = []
+    for source in apisix_sources(file, setting):
+        paths += SYSTEM_BUNDLES if source == SYSTEM else (source,)
+    return tuple(paths)
 
 
 def absolute_or_empty(path: Any) -> str:

@@ -20,7 +20,7 @@ from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.save import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
-from etcdpilot.backups.source import choose_source, other_leaders, statuses_of
+from etcdpilot.backups.source import choose_source, separate_clusters, statuses_of
 from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -358,10 +358,7 @@ async def take_backup(
     statuses = {} if member else await statuses_of(context.connection)
     member = member or await choose_source(context.connection, statuses)
     saved = await save(context, place, member, scheduled=scheduled, for_recorder=for_recorder)
-    apart = (
-        f"{each} may lead a separate cluster, whose keys this backup lacks. Save it too, with --member {each}"
-        for each in other_leaders(statuses, member)
-    )
+    apart = separate_clusters(statuses, member)
     of_keys = (str(each) for each in context.warnings if each.path == "backup.encrypt-to")
     saved = replace(saved, warnings=(*saved.warnings, *apart, *of_keys))
     if root is not None:
