@@ -11,6 +11,7 @@ from lab.support.extent import long_case
 from tests.simulation.story_steps import must, wait
 
 KEY = "/etc/etcd/tls/snapshots.key"
+REFUSED = "The snapshots of etcd-0 fail"
 NONE_TAKEN = "No snapshots are taken on etcd-0"
 
 
@@ -114,11 +115,20 @@ def test_without_a_certificate_apply_goes_on_and_doctor_says_so(begin, tls):
     assert len(timers(user)) == (tls == "given") and NONE_TAKEN not in diagnosis(user)
 
 
-def test_the_plan_says_that_the_timers_lose_their_login_with_the_section_auth(begin):
+def test_plan_and_doctor_say_that_the_timers_lose_their_login_with_the_section_auth(begin):
     user = begin(auth=True, members=1)
     with user.site.editing() as document:
         del document["auth"]
-    assert "no longer log in as root" in " ".join(must(user, "plan").split())
+    assert "no longer log in as root" in " ".join(must(user, "apply").split())
+    said = diagnosis(user)
+    assert REFUSED in said and "`client-file: client`" in said
+    with user.site.editing() as document:
+        document.setdefault("tls", {})["client-file"] = "client"
+    must(user, "apply")
+    assert REFUSED not in diagnosis(user)
+    assert b"--cert=/etc/etcd/tls/client.crt" in b"".join(
+        x.content for x in timers(user)[0].files.values()
+    )
 
 
 def test_an_outside_signer_is_not_asked_for_that_certificate_alone(begin):

@@ -1,5 +1,6 @@
 """A cluster is not created empty beside its backups, unless it was destroyed on purpose."""
 
+import re
 import shutil
 from unittest.mock import AsyncMock
 
@@ -7,9 +8,11 @@ import pytest
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.model.spec.backups import INITIAL_KEEP
 from lab.generators.simulate import sharing
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import followable
+from lab.generators.simulate.variants import HOSTS
 from tests.simulation.lost_sites import lose_site
 from tests.simulation.story_steps import must, wait
 
@@ -45,6 +48,37 @@ def test_a_destroyed_cluster_is_created_again_without_it_but_not_its_lost_succes
         must(user, "backup save")
         lose_site(user)
         assert "not created empty" in must(user, "apply", 3)
+
+
+@pytest.mark.parametrize("section", [None, {"keep": INITIAL_KEEP}], ids=["none", "of init"])
+def test_the_snapshots_on_emptied_hosts_are_restored_as_printed(begin, section):
+    user = begin(members=1)
+    with user.site.editing() as document:
+        del document["backup"]
+        document |= {"backup": section} if section else {}
+    user.world.settle()
+    user.world.run_timers()
+    write, files = 1 << user.world.promises.writes, user.world.machines[HOSTS[0]].files
+    snapshots = {path: file for path, file in files.items() if path.startswith("/var/backups/")}
+    lose_site(user)
+    user.world.machines[HOSTS[0]].files |= snapshots
+
+    restore = re.search(r"etcdpilot (restore etcd-0-\w+)", must(user, "apply", 3))[1]
+    assert restore in user.type("doctor").text
+    must(user, restore)
+    assert user.world.leader.store.writes & write
+
+
+def test_the_default_store_counts_if_the_namespace_is_lost(begin):
+    user = begin(members=1, in_pods=True)
+    with user.site.editing() as document:
+        del document["backup"]
+    must(user, "backup save")
+    kept = shutil.copytree(user.site.state / "backups", user.site.home / "kept")
+    lose_site(user)
+    shutil.copytree(kept, user.site.state / "backups", dirs_exist_ok=True)
+    assert "etcdpilot restore latest" in must(user, "apply", 3)
+    must(user, "restore latest")
 
 
 def test_a_store_that_cannot_be_read_may_have_backups(begin, monkeypatch):

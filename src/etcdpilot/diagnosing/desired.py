@@ -35,6 +35,7 @@ from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, r
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.open_watches import OPEN_WATCHES_CODE, how_to_end
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
@@ -299,6 +300,20 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.warning("BAK-003", CLUSTER, missing.what, "", remedy)
 
 
+def encryption_advice(wanted: ClusterSpec | None) -> Remedy:
+    """Advise `upkeep install`, unless the operator takes the backups or a key is chosen already."""
+    backup = wanted.backup if wanted and not wanted.is_from_resource else None
+    if backup and backup.store and not backup.recovery_key:
+        return Remedy(
+            "Encrypt them for a new key that this writes to FILE:",
+            Command("upkeep install --recovery-key FILE"),
+        )
+    return Remedy(
+        "Write a public key into `backup.encrypt-to` in the cluster file. To make one: "
+        + Command("state new-key FILE")
+    )
+
+
 def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = evidence.desired.backups if evidence.desired else None
     if found is None:
@@ -333,8 +348,7 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"The backups in {url} are not encrypted.",
             "Whoever can read them there has all keys and values, also the secrets of Kubernetes.",
-            "Write a public key into `backup.encrypt-to` in the cluster file. To make one: "
-            + Command("state new-key FILE"),
+            encryption_advice(evidence.wanted),
         )
     if found.signers:
         yield Finding.warning(

@@ -40,7 +40,13 @@ from etcdpilot.model.reports.past_data import PastData
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.routes import NeededTunnel, TunnelReason
 from etcdpilot.model.reports.stream import Recording, StreamGap
-from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastCopy
+from etcdpilot.model.spec.backups import (
+    BackupComparison,
+    BackupMark,
+    BackupSpec,
+    LastBackup,
+    LastCopy,
+)
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.member_state import Port, Signs
@@ -61,6 +67,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     recent_evidence,
     with_cause,
 )
+from tests.unit.clusters import cluster
 from tests.unit.diagnosing.failed_probes import invented_causes
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
@@ -791,6 +798,16 @@ def test_the_first_finding_is_the_cause_of_the_fault(fault: str) -> None:
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_failed_probe_adds_no_cause_to_the_fault(fault: str) -> None:
     assert list(invented_causes(FAULTS[fault][0])) == []
+
+
+@pytest.mark.parametrize(
+    ("key", "command"), [("", "upkeep install --recovery-key FILE"), ("age1", "state new-key FILE")]
+)
+def test_plain_backups_get_a_key_from_upkeep_install_unless_the_file_has_one(key, command) -> None:
+    wanted = replace(cluster(), backup=BackupSpec("s3://b", recovery_key=key))
+    evidence = replace(FAULTS["plain backups in a bucket"][0], wanted=wanted)
+    (finding,) = (each for each in diagnose(evidence) if each.rule == "BAK-008")
+    assert command in str(finding.remedy)
 
 
 def test_a_healthy_cluster_has_no_findings() -> None:

@@ -355,6 +355,9 @@ class MemoryHost:
                     raise self.failed(f"mv: cannot move '{path}' to '{aside}': Directory not empty")
                 self.require_unused(machine.data[path])
                 disk.rename(machine.data, path, aside)
+            elif any(disk.is_within(each, path) for each in machine.files):  # snapshots
+                disk.rename(machine.files, path, aside)
+                return aside
         return aside if aside in machine.data else ""
 
     async def move_data(self, before, path, stamp, *, user):

@@ -27,7 +27,7 @@ ALLOW_REDUCED_REDUNDANCY = click.option(
 
 EMPTY = flag(
     "--empty",
-    help="Create the cluster empty, although its store may have backups of a cluster that was not destroyed.",
+    help="Create the cluster empty, although its store or its hosts may have backups of a cluster that was not destroyed.",
 )
 ALLOW_REVERT = flag(
     "--allow-revert",

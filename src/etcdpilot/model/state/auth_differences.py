@@ -20,6 +20,7 @@ class AuthDifferences(Struct, frozen=True):
     remedy: Remedy
     by_hand: bool = False
     ailment: Ailment | None = None
+    is_only_in_etcd: bool = False  # authentication is enabled, and the cluster file has no `auth`
 
 
 def auth_differences(
@@ -38,7 +39,8 @@ def auth_differences(
             f"If that is intended, say so with `auth` in the cluster file. Otherwise {verb} it:",
             Command("ctl -- auth {}", verb),
         )
-        return AuthDifferences(tuple(sentences), remedy) if sentences else None
+        differences = AuthDifferences(tuple(sentences), remedy, is_only_in_etcd=found.enabled)
+        return differences if sentences else None
     if wanted.enabled:
         users = {each.name: set(each.roles) for each in wanted.users}
         sentences += compared("user", users, {name: set(roles) for name, roles in found.users})

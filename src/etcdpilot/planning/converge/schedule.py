@@ -170,6 +170,17 @@ def missing_snapshots(inputs: PlanningInput, steps: Sequence[Step]) -> MissingSc
     )
 
 
+def refused_snapshots(inputs: PlanningInput) -> MissingSchedule | None:
+    """Say which members' snapshots fail if authentication was enabled outside the cluster file."""
+    wanted, names = inputs.wanted, tuple(own_timers(inputs))
+    if wanted.has_root_on_hosts or not (wanted.wants_snapshots and names):
+        return None
+    what = (
+        f"The snapshots of {listed(names)} fail: authentication is on, and only root may take them."
+    )
+    return MissingSchedule(what, other_backups(wanted))
+
+
 def other_backups(wanted: ClusterSpec) -> Remedy:
     """Advise how to get backups if etcdpilot issues no certificate for the members' snapshots."""
     from_here = Remedy(

@@ -63,7 +63,7 @@ async def plan(context: ClusterContext, *, is_apply: bool = False) -> Plan:
     if is_apply:
         full_plan = with_inputs_required(context, inputs, full_plan)
     if not inputs.has_formed:
-        return await with_stored_backups(context, full_plan)
+        return await with_stored_backups(context, inputs, full_plan)
     if full_plan.start.quorum.holds:
         return full_plan
     from etcdpilot.workflows.change.former_start import after_former_start
@@ -83,23 +83,29 @@ def with_inputs_required(context: ClusterContext, inputs: PlanningInput, full_pl
     return replace(full_plan, refusals=full_plan.refusals or tuple(missing_file_refusals(inputs)))
 
 
-async def with_stored_backups(context: ClusterContext, first_start: Plan) -> Plan:
+async def with_stored_backups(
+    context: ClusterContext, inputs: PlanningInput, first_start: Plan
+) -> Plan:
     """Refuse a new, empty cluster while backups of its name may be those of a lost one.
 
     Its clients would take the empty data for the truth. The operator has asked its resource.
     """
-    if context.wanted.backup is None or context.wanted.backup.is_initial:
-        return first_start
-    from etcdpilot.workflows.context.store_survey import survey_stores
+    backup = context.wanted.backup
+    has_store = (backup is not None and not backup.is_initial) or context.state.backups.exists()
+    if not (has_store or context.wanted.abilities.has_timers):
+        return first_start  # `up` need not load the code for stores
+    from etcdpilot.workflows.context.store_survey import survey_stores_and_hosts
 
-    survey = await survey_stores(context.wanted, context.state.root)
+    # Hosts that still have their data need their state back, and no restore.
+    hosts = () if first_start.refusals else inputs.observed.reachable
+    survey = await survey_stores_and_hosts(context, hosts)
     advice = await survey.advice()
     if not advice:
         return first_start
     is_chosen = EMPTY in context.waived or context.wanted.is_from_resource
     if not is_chosen and await survey.may_be_lost(context.state):
-        has = "has" if survey.stores else "may have"
-        again = "" if survey.stores else "Run this again when the store can be read."
+        has = "has" if survey.has_backups else "may have"
+        again = "" if survey.has_backups else "Run this again when that can be read."
         refusal = Refusal(
             f"{context.wanted.name} is not created empty, because it {has} backups.",
             "Its clients would find no keys, and write new ones that no restore can merge.",
@@ -262,7 +268,7 @@ async def start(context: ClusterContext) -> Plan:
     full_plan = plan_from_inputs(context, inputs)
     if not inputs.has_formed:
         if context.wanted.abilities.is_created_by_up:
-            return await with_stored_backups(context, full_plan)
+            return await with_stored_backups(context, inputs, full_plan)
         raise Refused(
             f"{context.wanted.name} does not exist yet, and `up` cannot create it on other machines.",
             why="`up` starts stopped members, and creates new clusters on this machine only.",

@@ -2,7 +2,7 @@
 
 import copy
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,28 +17,39 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.reports.member_snapshots import MemberSnapshot
 from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.sealed_copy import needs_passphrase
 from etcdpilot.state.store_patience import store_deadline
-from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
+from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, open_with_login, store_of
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.destroyed_clusters import destroyed_lineages
+from etcdpilot.workflows.context.member_snapshots import own_places
 
 GLANCE_SECONDS = 4.0  # for advice, which does not wait for a busy store
 PATIENT_SECONDS = 20.0
+DEFAULT_STORE = BackupSpec("")
 
 
 @dataclass
 class StoreSurvey:
-    """Holds the stores that have backups of this name, and why others are `unknown`."""
+    """Holds the stores that have backups of this name, and why other places are `unknown`."""
 
     wanted: ClusterSpec
     stores: list[SnapshotStore] = field(default_factory=list)
     without_manifest: list[SnapshotStore] = field(default_factory=list)
     unknown: list[str] = field(default_factory=list)
     empty: list[str] = field(default_factory=list)  # the URLs of directories without any file
+    snapshot: MemberSnapshot | None = (
+        None  # the newest on the hosts, unless its cluster was destroyed
+    )
+
+    @property
+    def has_backups(self) -> bool:
+        return bool(self.stores or self.snapshot)
 
     async def look_into(self, store: SnapshotStore, place: StoreSpec) -> None:
         files = await files_in(store, f"{self.wanted.name}/")
@@ -64,6 +75,8 @@ class StoreSurvey:
 
         A store that cannot be read may have such backups, unless a cluster was destroyed here.
         """
+        if self.snapshot is not None:
+            return True
         if not (self.stores or self.unknown):
             return False
         destroyed = await destroyed_lineages(self.wanted, state)
@@ -79,12 +92,20 @@ class StoreSurvey:
 
     async def advice(self) -> Remedy:
         """Say what speaks against an empty start. It is empty if nothing does."""
-        if not self.stores or self.wanted.backup is None:
+        if not self.has_backups:
             unmounted = (f"{x} is empty. If it should have backups, mount it." for x in self.empty)
             return Remedy(*self.unknown, *unmounted)
-        restore = with_key(Command("restore {}", await self.newest()), self.wanted.backup)
-        found = f"{self.stores[0].url} has backups of {self.wanted.name}."
-        return Remedy(f"{found} If that cluster was lost, restore it:", restore)
+        ways = []
+        if self.stores:
+            ways.append((f"{self.stores[0].url} has backups", await self.newest()))
+        if self.snapshot is not None:
+            ways.append((f"{self.snapshot.host} has a member's snapshot", (self.snapshot.name,)))
+        settings, lines = self.wanted.backup or DEFAULT_STORE, []
+        for found, words in ways:
+            restore = with_key(Command("restore {}", words), settings)
+            what = f"{found} of {self.wanted.name}. If that cluster was lost, restore it:"
+            lines.append(Remedy(what, restore))
+        return Remedy(*lines)
 
 
 def chains_without_state(stores: Sequence[SnapshotStore], cluster: str) -> Chains:
@@ -110,7 +131,7 @@ async def survey_stores(
 ) -> StoreSurvey:
     """Look into the stores of the cluster file, or only into `url`. This needs no state."""
     survey = StoreSurvey(wanted)
-    places = wanted.backup.stores if wanted.backup else ()
+    places = (wanted.backup or DEFAULT_STORE).stores
     for place in [StoreSpec(url)] if url else places:
         try:
             with suppress(NotThere):
@@ -119,7 +140,27 @@ async def survey_stores(
                     await survey.look_into(store, place)
         except (EtcdpilotError, TimeoutError) as error:
             why = error.what if isinstance(error, EtcdpilotError) else "It does not answer."
-            survey.unknown.append(f"It is unknown whether {place.store} has backups. {why}")
+            survey.unknown.append(
+                f"It is unknown whether {place.store or root / LOCAL_STORE} has backups. {why}"
+            )
     if survey.stores:  # the others may have the only sound copy of a file
         survey.stores += survey.without_manifest
+    return survey
+
+
+async def survey_stores_and_hosts(context: ClusterContext, reachable: Iterable[str]) -> StoreSurvey:
+    """Also look for snapshots that earlier members have left on the hosts of these members."""
+    wanted = context.wanted
+    survey = await survey_stores(wanted, context.state.root)
+    places = own_places(context, wanted.names.intersection(reachable))
+    if not places.places:
+        return survey
+    destroyed = await destroyed_lineages(wanted, context.state)
+    ended = tuple(x.removesuffix(each.suffix) for each in destroyed for x in each.timelines)
+    found = await copy.replace(places, cluster_ids=ended).search()
+    for folder in found.unread:
+        survey.unknown.append(f"It is unknown whether {folder.place} has backups. {folder.unread}")
+    usable = (each for each in found.by_time if each.has_writes and not each.is_damaged)
+    of_lost = (each for each in usable if each.cluster_id not in ended)
+    survey.snapshot = max(of_lost, key=lambda each: each.order, default=None)
     return survey

@@ -24,7 +24,9 @@ if TYPE_CHECKING:
 PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
 
 
-def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:
+def desired_state(
+    context: ClusterContext, inputs: PlanningInput, auth: AuthDifferences | None
+) -> DesiredState:
     """Compare the cluster with its cluster file and its state directory.
 
     The result has the plan that `apply` would make, unfinished operations, lost data and drift.
@@ -36,7 +38,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.commands.rotation import lacks_backup_of_new_cas
     from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
     from etcdpilot.planning.converge.revocations import list_faults
-    from etcdpilot.planning.converge.schedule import missing_snapshots
+    from etcdpilot.planning.converge.schedule import missing_snapshots, refused_snapshots
     from etcdpilot.planning.converge.watches import open_watches
     from etcdpilot.releases.local_binaries import has_own_directory
     from etcdpilot.state.restores import begun
@@ -56,8 +58,10 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         plan = plan_of(inputs, refusals=refusals, without=without)
     else:
         plan = apply_plan(inputs)
+    refused = refused_snapshots(inputs) if auth and auth.is_only_in_etcd else None
     return DesiredState(
         plan=plan,
+        auth=auth,
         exists=inputs.has_formed,
         being_destroyed=bool(destroying),
         restoring=restore.verb if restore else "",
@@ -77,7 +81,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
             inputs.recorded.consumer_restarts.of(context.wanted.consumers).problems()
         ),
         lacks_backup_of_new_cas=lacks_backup_of_new_cas(inputs.recorded),
-        missing_snapshots=missing_snapshots(inputs, [each.step for each in plan.steps]),
+        missing_snapshots=refused or missing_snapshots(inputs, [each.step for each in plan.steps]),
     )
 
 

@@ -318,11 +318,12 @@ async def observe_cluster(
         shown_manager=context.wanted.manager,
         hosts=hosts_as_evidence(context.wanted, hosts),
         desired=replace(
-            desired_state(context, inputs),
+            desired_state(context, inputs, auth),
             backups=backups,
-            auth=auth,
             outdated=lag,
-            stored_backups="" if inputs.has_formed else await stored_backups_advice(context),
+            stored_backups=""
+            if inputs.has_formed
+            else await stored_backups_advice(context, inputs),
         ),
         findings=(
             *certificates,
@@ -427,11 +428,11 @@ async def probe_tunnelled_ports(
     return await try_behind_tunnels(context.hosts, names)
 
 
-async def stored_backups_advice(context: ClusterContext) -> Remedy:
-    """Search the backup stores, and say what speaks against starting the cluster empty."""
-    from etcdpilot.workflows.context.store_survey import survey_stores
+async def stored_backups_advice(context: ClusterContext, inputs: PlanningInput) -> Remedy:
+    """Search the stores and the hosts, and say what speaks against starting the cluster empty."""
+    from etcdpilot.workflows.context.store_survey import survey_stores_and_hosts
 
-    survey = await survey_stores(context.wanted, context.state.root)
+    survey = await survey_stores_and_hosts(context, inputs.observed.reachable)
     return await survey.advice()
 
 
