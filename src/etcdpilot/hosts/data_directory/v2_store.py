@@ -41,10 +41,12 @@ NONE, MISSING, FOUND = "none", "missing", "detected custom"
 SECONDS = 60.0  # it reads the whole log
 
 # $1 the data directory, $2 that of the WAL. Prints paths with a part that begins with `_`.
+# Without -z, grep would hold the 64 MB of zeros at the end of a WAL in memory, as one line.
 HIDDEN = r"""
 ls "$2"/*.wal >/dev/null || exit
 export LC_ALL=C
-grep -aohs '/1/[^"[:cntrl:]]*"' "$1"/member/snap/*.snap "$2"/*.wal | grep -a /_ | sort -u
+grep -azohs '/1/[^"[:cntrl:]]*"' "$1"/member/snap/*.snap "$2"/*.wal |
+    tr '\0' '\n' | grep -a /_ | sort -u
 """
 HIDDEN_PART = re.compile(r"/_[^/]*")
 
