@@ -13,6 +13,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.timeouts import Patience, patient, run_program
 
 BUILD_SECONDS = 1800
+COMPILER_OPTIONS = ("-trimpath", "-gcflags=all=-dwarf=false")  # the linker would drop debug data
 MODULES = {
     "etcd": "go.etcd.io/etcd/server/v3",
     "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
@@ -63,8 +64,7 @@ def build(
             what = f"Building {program} {version}, because no download was possible. This takes minutes"
             run(
                 "build",
-                "-trimpath",
-                "-gcflags=all=-dwarf=false",  # the linker would drop it
+                *COMPILER_OPTIONS,
                 "-ldflags",
                 "-s -w",
                 "-o",

@@ -6,6 +6,7 @@ from __future__ import annotations
 import base64
 import functools
 import json
+import os
 import shutil
 import subprocess
 import tempfile
@@ -15,6 +16,7 @@ from typing import Any
 
 from etcdpilot.libs.gotemplate import ExecutionError, Limits, ParseError, Template
 from etcdpilot.libs.gotemplate.values import from_bytes, to_bytes
+from etcdpilot.releases.modules import COMPILER_OPTIONS
 from lab.support.oracle.gotemplate.world import FUNCTIONS, from_json
 
 
@@ -68,8 +70,11 @@ class Oracle:
 
 @functools.cache
 def _built(go: str) -> Path:
+    """Compile as for etcd, so that Go's cache has the standard library after `make lab`."""
     program = Path(tempfile.mkdtemp(prefix="gotemplate-")) / "oracle"
-    subprocess.run([go, "build", "-o", program, "."], cwd=Path(__file__).parent, check=True)
+    command = [go, "build", *COMPILER_OPTIONS, "-o", program, "."]
+    environment = os.environ | {"CGO_ENABLED": "0"}
+    subprocess.run(command, cwd=Path(__file__).parent, env=environment, check=True)
     return program
 
 
