@@ -14,6 +14,7 @@ from msgspec import Meta, Struct, convert, to_builtins
 
 from etcdpilot.model.advice import UNSELECTED, Instruction, Remedy, rendered
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.member_refs import MemberName, read_member
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.stored_advice import StoredRemedy
 
@@ -67,4 +68,6 @@ def own_type_to_json(value: object, shown_for: Selection | None) -> object:
 def own_type_from_json(kind: type, document: object) -> object:
     if kind is Version:
         return Version.parse(convert(document, str))
+    if kind is MemberName:
+        return read_member(convert(document, str))
     return document if isinstance(document, str) else convert(document, StoredRemedy).remedy

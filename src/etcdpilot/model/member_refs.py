@@ -3,8 +3,9 @@
 Only this module knows how they are written. Other code asks for `name` and `role`.
 """
 
+from abc import ABC
 from enum import Enum
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 
 class MemberRole(Enum):
@@ -34,6 +35,16 @@ class MemberRef(str):
 
     def __getnewargs__(self) -> tuple[str, MemberRole, str]:  # type: ignore[override]
         return self.name, self.role, self.host
+
+
+if TYPE_CHECKING:
+    MemberName = str
+else:
+
+    class MemberName(ABC):  # noqa: B024
+        """The type of a stored name that may have a role. msgspec reads it with `read_member`."""
+
+    MemberName.register(str)
 
 
 def retired(name: str) -> MemberRef:

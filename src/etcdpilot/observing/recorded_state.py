@@ -19,7 +19,7 @@ from etcdpilot.libs import pem
 from etcdpilot.libs.pem_text import PemError
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.member_refs import earlier, read_member
+from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
@@ -38,7 +38,7 @@ _FACTS: dict[str, AuthorityKept] = {}
 
 def remember_identity(identity: records.Identity) -> RecordedState:
     """Enough to observe a cluster; the authorities are not read."""
-    ids = tuple((read_member(name), number) for name, number in identity.member_ids)
+    ids = identity.member_ids
     return RecordedState(identity.token, identity.cluster_id, ids, identity.formed)
 
 

@@ -17,6 +17,7 @@ from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.json_values import AwareTime
+from etcdpilot.model.member_refs import MemberName
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
@@ -43,7 +44,7 @@ class Identity(Struct, frozen=True):
     cluster: str
     token: str
     cluster_id: str
-    member_ids: tuple[tuple[str, str], ...]
+    member_ids: tuple[tuple[MemberName, str], ...]
     formed: bool
     tried: tuple[str, ...] = ()  # SHA-256 of the tokens of failed first starts
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import copy
 import json
 
+from etcdpilot.model.json_values import from_json, to_json
 from etcdpilot.model.member_refs import MemberRef, MemberRole, earlier, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.plans.saved_plans import plan_from_document, plan_to_document
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.marker import marker_text, read_marker
 from etcdpilot.state.records import Identity
 
@@ -35,6 +35,7 @@ def test_a_saved_step_keeps_the_role_of_its_member():
 
 def test_the_identity_and_a_marker_keep_the_role():
     ids = (("b (old)", "1f"),)
-    assert is_old_b(remember_identity(Identity("prod", "t", "1", ids, True)).member_ids[0][0])
+    stored = to_json(Identity("prod", "t", "1", ids, True))
+    assert is_old_b(from_json(Identity, stored).member_ids[0][0])
     marker = Marker("prod", "a", "1", ids, "", 0)
     assert is_old_b(read_marker(marker_text(marker)).member_ids[0][0])

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import json
-from copy import replace
 from typing import Any
 
 from msgspec import Struct
 
 from etcdpilot.model.json_values import TAG, from_json, to_json
-from etcdpilot.model.member_refs import read_member
+from etcdpilot.model.member_refs import MemberName
 from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal, RetentionCut
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import Step
 
 # The names that steps and contents have in older files.
@@ -28,7 +26,7 @@ FORMER_NAMES = {
 
 
 class StoredMembership(Struct, frozen=True):
-    states: tuple[tuple[str, MemberState], ...] = ()
+    states: tuple[tuple[MemberName, MemberState], ...] = ()
 
 
 class StoredStep(Struct, frozen=True):
@@ -43,10 +41,8 @@ class StoredStep(Struct, frozen=True):
 
     @property
     def planned(self) -> PlannedStep:
-        step = self.step
-        if isinstance(step, RemoveMember):  # its title tells an old member from its successor
-            step = replace(step, member=read_member(step.member))
-        return PlannedStep(step, Membership(self.relies_on.states), Membership(self.leaves.states))
+        before, after = self.relies_on.states, self.leaves.states
+        return PlannedStep(self.step, Membership(before), Membership(after))
 
 
 class StoredRefusal(Struct, frozen=True):

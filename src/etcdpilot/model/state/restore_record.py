@@ -18,6 +18,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA as DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.json_values import AwareTime
+from etcdpilot.model.member_refs import MemberName
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
@@ -142,8 +143,8 @@ class ReplacedCluster(Struct, frozen=True):
 
     token: str
     cluster_id: str  # hex
-    member_ids: tuple[tuple[str, str], ...]
-    holders: tuple[str, ...] = ()  # the members that had its data when they were stopped
+    member_ids: tuple[tuple[MemberName, str], ...]
+    holders: tuple[MemberName, ...] = ()  # the members that had its data when they were stopped
 
 
 class Restore(Struct, frozen=True):
@@ -153,18 +154,20 @@ class Restore(Struct, frozen=True):
     source: RestoreSource
     token: str
     cluster_id: str  # hex
-    member_ids: tuple[tuple[str, str], ...]  # of the members it begins with
+    member_ids: tuple[tuple[MemberName, str], ...]  # of the members it begins with
     bump: int  # added to the revision; 0 to keep it
-    lost: tuple[str, ...] = ()  # members whose machines were confirmed to be gone
+    lost: tuple[MemberName, ...] = ()  # members whose machines were confirmed to be gone
     moves_data: bool = False  # from just before the first rename of old data
     started: bool = False  # from just before the first start: the new data may have served clients
     done: bool = False
-    kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
+    kept: tuple[tuple[MemberName, str], ...] = ()  # by member, where its data from before is now
     v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
     stored_revision: int = 0  # the highest of the old cluster that the stores have
     missed_store: bool = False  # one could not be read, and may have more
     is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
-    last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
+    last_terms: tuple[
+        tuple[MemberName, int], ...
+    ] = ()  # of the old members at their stop; 0 if unknown
     replaced: ReplacedCluster | None = None  # from the first stop until the start
     uncompared: tuple[str, ...] = ()  # members whose keys could not be compared with the snapshot
     auth: RestoredAuth | None = None  # None: the cluster file has none, so that of `source` stays
@@ -249,9 +252,9 @@ class Former(Struct, frozen=True):
 class GivenUpCopy(Struct, frozen=True):
     """Describes the data of a member that a restore, a rebuild or a choice of history replaces."""
 
-    member: str
+    member: MemberName
     cluster_id: str = ""
-    side: tuple[str, ...] = ()  # the members that share its history
+    side: tuple[MemberName, ...] = ()  # the members that share its history
     rank: tuple[int, ...] = ()  # the best copy of a side has the highest
     is_of_kubernetes: bool = False
     name: str = ""  # of the kept copy; empty until it is set aside

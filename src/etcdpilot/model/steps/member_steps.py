@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
+from etcdpilot.model.member_refs import MemberName, MemberRole, plain_name, role_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import (
@@ -128,7 +128,7 @@ def voters_to_compare(steps: Iterable[object]) -> tuple[str, ...]:
 class RemoveMember(HasReason, frozen=True):
     """Remove a member from the member list. Its host is not touched."""
 
-    member: str
+    member: MemberName
     member_id: str  # hex
     because: str
 
