@@ -54,7 +54,7 @@ WITHOUT = (
     "etcdpilot/etcd/transport/outbound.py",
     "etcdpilot/etcd/v2/*",
 )
-NEEDS = ("grpcio", "protobuf")
+NEEDS = ("grpcio", "msgspec", "protobuf")
 SUMMARY = (
     "Client for etcd, for asyncio and without it: locks, elections, watches that lose nothing."
 )

@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+from msgspec import Struct
+
 import etcdpilot
 from docs.generate.markdown import escape
 
@@ -52,15 +54,16 @@ def declaration_of(kind: type) -> str:
     if issubclass(kind, Exception):
         public = [each.__name__ for each in kind.__mro__[1:] if each.__name__ in etcdpilot.__all__]
         return f"class {kind.__name__}({next(iter(public), 'Exception')})"
-    if dataclasses.is_dataclass(kind):
-        fields = (each for each in dataclasses.fields(kind) if not each.name.startswith("_"))
-        return "\n".join([f"class {kind.__name__}:", *(f"    {field_text(x)}" for x in fields)])
+    if issubclass(kind, Struct) or dataclasses.is_dataclass(kind):
+        fields = (x for x in inspect.signature(kind).parameters.values() if x.name[0] != "_")
+        lines = (f"    {field_text(kind, each)}" for each in fields)
+        return "\n".join([f"class {kind.__name__}:", *lines])
     return signature(kind.__name__, kind.__init__) if kind.__name__ in FIRST else ""
 
 
-def field_text(field: dataclasses.Field) -> str:
-    default = "" if field.default is dataclasses.MISSING else f" = {field.default!r}"
-    return f"{field.name}: {field.type}{default}"
+def field_text(kind: type, field: inspect.Parameter) -> str:
+    default = "" if field.default is field.empty else f" = {field.default!r}"
+    return f"{field.name}: {kind.__annotations__[field.name]}{default}"
 
 
 def members_of(kind: type) -> Iterator[tuple[str, Any]]:

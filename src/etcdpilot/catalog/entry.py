@@ -20,11 +20,12 @@ from __future__ import annotations
 import tomllib
 from collections.abc import Mapping
 from copy import replace
-from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
 from pkgutil import get_data
 from typing import Any
+
+from msgspec import Struct
 
 from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, instruct, with_commands
 
@@ -52,8 +53,7 @@ class Outlook(Enum):
     HIDES_ANOTHER = auto()  # a handshake failed; certificates or other logs may tell why
 
 
-@dataclass(frozen=True, slots=True)
-class CatalogEntry:
+class CatalogEntry(Struct, frozen=True):
     id: str
     cure: str
     kind: MessageKind

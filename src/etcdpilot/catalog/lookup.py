@@ -1,8 +1,9 @@
 """Finds the entry for a message."""
 
 import re
-from dataclasses import dataclass
 from functools import cache, lru_cache
+
+from msgspec import Struct
 
 from etcdpilot.catalog.entry import RANKS, CatalogEntry, all_entries, entries
 
@@ -11,8 +12,7 @@ WORD = re.compile(r"[a-z]+")
 SYNTAX = {r"\{\}": r'([^\s"]{1,255})', r"\{…\}": r"(.{1,1000}?)", r"\$": "$", '"': r'\\*"'}
 
 
-@dataclass(frozen=True, slots=True)
-class Match:
+class Match(Struct, frozen=True):
     entry: CatalogEntry
     values: tuple[str, ...]  # what the message names, such as an option or an address
     is_fallback: bool

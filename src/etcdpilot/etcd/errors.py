@@ -7,8 +7,10 @@ sent and may have been carried out; check before you repeat it. `Rejected`: etcd
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
+from msgspec.structs import force_setattr
 
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import ClusterFailed
@@ -39,8 +41,7 @@ class TlsProblem(Enum):
     OTHER = "Check both certificates and the CA: " + Command("pki check FILES")
 
 
-@dataclass(frozen=True, slots=True)
-class Failure:
+class Failure(Struct, frozen=True):
     """A failed attempt at a call: the endpoint, gRPC's code such as `UNAVAILABLE`, and its message.
 
     `sent` is False if there was no connection: then no member can have received the request.
@@ -54,7 +55,7 @@ class Failure:
     kind: NoAnswer | None = None
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "text", in_one_line(self.text))
+        force_setattr(self, "text", in_one_line(self.text))
 
     def __str__(self) -> str:
         return f"{self.endpoint}: {self.text or self.code}"

@@ -7,7 +7,8 @@ end between them. It does not look into a block, so planners may use it. `pem.py
 import binascii
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 CERTIFICATE, KEY, REQUEST = "CERTIFICATE", "PRIVATE KEY", "CERTIFICATE REQUEST"
 MARKER = re.compile(r"-----(BEGIN|END) ([A-Z0-9 #]{1,64})-----")
@@ -28,8 +29,7 @@ class PemError(ValueError):
     """Why a file cannot be used, as sentences that begin with "It" or "Its"."""
 
 
-@dataclass(frozen=True, slots=True)
-class Block:
+class Block(Struct, frozen=True):
     """One certificate, key or other object. `is_plain`: Go reads it as it was saved."""
 
     label: str

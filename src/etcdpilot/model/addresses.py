@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import ipaddress
-from dataclasses import dataclass
 from urllib.parse import urlsplit
+
+from msgspec import Struct
 
 # Another machine that connects to one of these connects to itself.
 OWN_MACHINE = ("localhost", "::1", "0.0.0.0", "::")
@@ -13,8 +14,7 @@ PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy"
 EXPORTER = "127.0.0.1:2378"  # where `monitor export` listens by default
 
 
-@dataclass(frozen=True, slots=True)
-class MemberUrl:
+class MemberUrl(Struct, frozen=True):
     """`https://10.0.0.1:2380`, `http://[::1]:2379`, `https://etcd-0.example.com:2380`."""
 
     scheme: str

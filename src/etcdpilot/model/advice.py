@@ -23,6 +23,8 @@ from enum import Enum, auto
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Protocol
 
+from msgspec import Struct
+
 from etcdpilot.model.selection import GROUPS, NOT_FINISHED_BY_APPLY, Selection
 from etcdpilot.model.sentences import clean
 
@@ -51,8 +53,7 @@ class Act(Enum):
     KEEP = auto()  # begins an alternative, in which the reader has chosen the data of these members
 
 
-@dataclass(frozen=True, slots=True)
-class HandAction:
+class HandAction(Struct, frozen=True):
     """What a manual step in advice does to which members, so that its safety can be judged."""
 
     act: Act
@@ -117,22 +118,19 @@ def lines_of(text: str) -> Iterator[str]:
         yield with_placed(line, ((0, action) for at, action in placed_in(text) if at == number))
 
 
-@dataclass(frozen=True, slots=True)
-class Placeholder:
+class Placeholder(Struct, frozen=True, tag_field="is", tag=True):
     """A word that the user must replace, such as HOST."""
 
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class ShellSyntax:
+class ShellSyntax(Struct, frozen=True, tag_field="is", tag=True):
     """A word that the shell must interpret, such as `>`. All others are quoted."""
 
     text: str
 
 
-@dataclass(frozen=True, slots=True)
-class UnusualKey:
+class UnusualKey(Struct, frozen=True, tag_field="is", tag=True):
     """A key of etcd that is no printable text, or that looks like an option."""
 
     hex: str

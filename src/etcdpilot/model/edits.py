@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import INDENT, Act, Command, Remedy
 from etcdpilot.model.json_values import Tagged
-from etcdpilot.model.shell_traces import without_inputs
+lazy from etcdpilot.model.shell_traces import without_inputs
 
 # Any variable of another program may be a secret, if it shares a line with an option of etcd.
 VARIABLE = re.compile(

@@ -8,8 +8,9 @@ running. InternalError: a bug in etcdpilot. Each says what happened, why, and wh
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Self
+
+from msgspec import Struct
 
 from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
 from etcdpilot.model.sentences import clean
@@ -74,8 +75,7 @@ class EtcdpilotError(Exception):
         return BaseException.__new__, (type(self), *self.args), self.__dict__
 
 
-@dataclass(frozen=True, slots=True)
-class Problem:
+class Problem(Struct, frozen=True):
     """One thing wrong with a cluster file: `cluster.yaml:6:5 members[2].host — what, and what to
     do`."""
 

@@ -1,13 +1,12 @@
 """The kinds of files that users give to etcdpilot, and their limits. docs/reference/input-limits.md
 is generated from this table."""
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 KIB, MIB, GIB = 2**10, 2**20, 2**30
 
 
-@dataclass(frozen=True, slots=True)
-class InputKind:
+class InputKind(Struct, frozen=True):
     """`largest`: in bytes. `deepest`: levels of nesting, or 0 for a format without any.
     `trusted_as`: if other users must not be able to change the file, its name in the refusal.
     `hides_path`: a path without a file is not shown, because it may be the content itself."""

@@ -1,8 +1,9 @@
 """How the user has selected a cluster, and which commands can be given the same options."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from itertools import pairwise
+
+from msgspec import Struct
 
 # A test compares these with the command line. A group stands for all its commands. The commands
 # that are in neither set take only -f and --state.
@@ -34,8 +35,7 @@ NOT_FINISHED_BY_APPLY = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class HostsAsked:
+class HostsAsked(Struct, frozen=True):
     """The values of --host, --identity and --accept-new-host-keys."""
 
     hosts: tuple[str, ...] = ()
@@ -43,8 +43,7 @@ class HostsAsked:
     accept_new: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class PodsAsked:
+class PodsAsked(Struct, frozen=True):
     """The values of --pods, --context and --kubeconfig."""
 
     pods: str = ""  # NAMESPACE/NAME, or a name in the namespace of the context
@@ -60,8 +59,7 @@ class PodsAsked:
         return self.pods.rpartition("/")[2]
 
 
-@dataclass(frozen=True, slots=True)
-class Selection:
+class Selection(Struct, frozen=True):
     """The values of the options that select the cluster again; empty where none is needed. It never
     has a password."""
 

@@ -50,7 +50,7 @@ def test_a_kept_copy_of_a_replaced_member_keeps_its_role():
     ],
 )
 def test_damage_is_a_value_error(kind, document):
-    with pytest.raises(ValueError, match=r"since|version|Expected|kind of word"):
+    with pytest.raises(ValueError, match=r"since|version|Expected|Invalid value"):
         from_json(kind, document)
 
 

@@ -12,7 +12,6 @@ from etcdpilot.diagnosing.cluster_state import (
     replacement_advice,
     statuses_of,
 )
-from etcdpilot.diagnosing.wording.option_edits import with_places
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
@@ -26,6 +25,7 @@ from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import plural, size
+lazy from etcdpilot.diagnosing.wording.option_edits import with_places
 
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:

@@ -42,8 +42,8 @@ from etcdpilot.model.reports.histories import (
     worth_offering,
 )
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.managers import setting_aside
+lazy from etcdpilot.model.spec.embedded_etcd import Embedded
 
 # These findings take the members for one cluster.
 MISLED = frozenset(

@@ -11,9 +11,9 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
+lazy from etcdpilot.model.reports.starts import MemberLocation
+lazy from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
     from etcdpilot.lint.member_files import Changes

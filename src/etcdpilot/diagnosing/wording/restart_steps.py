@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import FileEdit, MemberEdit
 from etcdpilot.model.facts import Fix
-from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import Manager
-from etcdpilot.model.state.installed import InstalledMember
+lazy from etcdpilot.model.spec.containers import Engine
+lazy from etcdpilot.model.state.installed import InstalledMember
 
 
 def rolling_change(members: Sequence[InstalledMember], change: Fix) -> Fix:

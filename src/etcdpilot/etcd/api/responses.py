@@ -4,7 +4,6 @@ uses the messages."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 from urllib.parse import quote
 
 from etcdpilot.etcd import etcd_pb2 as pb
@@ -13,35 +12,22 @@ from etcdpilot.model.etcd import answers
 
 EVENT_TYPES = (answers.EventType.PUT, answers.EventType.DELETE)  # by etcd's numbers
 
-# A frozen value sets each field with a call, which is a third of an event's cost. So the most
-# frequent values are filled in as drafts with the same slots, and then change their class.
-KeyValueDraft: Any = type("KeyValueDraft", (), {"__slots__": KeyValue.__slots__})
-HeaderDraft: Any = type("HeaderDraft", (), {"__slots__": answers.Header.__slots__})
-EventDraft: Any = type("EventDraft", (), {"__slots__": answers.WatchEvent.__slots__})
-
 
 def header(message: pb.Header) -> answers.Header:
-    draft = HeaderDraft()
-    draft.cluster_id = message.cluster_id
-    draft.member_id = message.member_id
-    draft.revision = message.revision
-    draft.raft_term = message.raft_term
-    draft.__class__ = answers.Header
-    finished: answers.Header = draft
-    return finished
+    return answers.Header(
+        message.cluster_id, message.member_id, message.revision, message.raft_term
+    )
 
 
 def key_value(message: pb.KeyValue) -> KeyValue:
-    draft = KeyValueDraft()
-    draft.key = message.key
-    draft.value = message.value
-    draft.create_revision = message.create_revision
-    draft.mod_revision = message.mod_revision
-    draft.version = message.version
-    draft.lease = message.lease
-    draft.__class__ = KeyValue
-    finished: KeyValue = draft
-    return finished
+    return KeyValue(
+        message.key,
+        message.value,
+        message.create_revision,
+        message.mod_revision,
+        message.version,
+        message.lease,
+    )
 
 
 def key_values(messages: Iterable[pb.KeyValue]) -> tuple[KeyValue, ...]:
@@ -88,13 +74,10 @@ def events(messages: Iterable[pb.Event], previous: bool) -> list[answers.WatchEv
     """`previous`: the watch has asked for previous values."""
     converted = []
     for message in messages:
-        draft = EventDraft()
-        draft.type = EVENT_TYPES[message.type]
-        draft.kv = key_value(message.kv)
         has_previous = previous and message.HasField("prev_kv")
-        draft.previous = key_value(message.prev_kv) if has_previous else None
-        draft.__class__ = answers.WatchEvent
-        converted.append(draft)
+        before = key_value(message.prev_kv) if has_previous else None
+        event = answers.WatchEvent(EVENT_TYPES[message.type], key_value(message.kv), before)
+        converted.append(event)
     return converted
 
 

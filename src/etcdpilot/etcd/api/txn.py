@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum
 from typing import Literal
+
+from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
@@ -59,8 +60,7 @@ SORT_TARGETS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class If:
+class If(Struct, frozen=True):
     """A condition of a transaction: `If.missing("a")`, `If.value("a", "=", "1")`. With `prefix`, it
     must hold for all keys that begin with `key`."""
 
@@ -110,8 +110,7 @@ class If:
         return cls(key, Aspect.MOD_REVISION, operator, revision, prefix)
 
 
-@dataclass(frozen=True, slots=True)
-class Get:
+class Get(Struct, frozen=True):
     """Read in a transaction: one key, a prefix, or up to `range_end`."""
 
     key: str | bytes
@@ -124,8 +123,7 @@ class Get:
     descending: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Put:
+class Put(Struct, frozen=True):
     """Write in a transaction. `previous` returns what was there."""
 
     key: str | bytes
@@ -134,8 +132,7 @@ class Put:
     previous: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Delete:
+class Delete(Struct, frozen=True):
     """Delete in a transaction: one key, a prefix, or up to `range_end`."""
 
     key: str | bytes
@@ -144,8 +141,7 @@ class Delete:
     previous: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Txn:
+class Txn(Struct, frozen=True):
     """If all conditions in `when` hold, etcd carries out `then`, else `otherwise`: in order, at one
     revision."""
 

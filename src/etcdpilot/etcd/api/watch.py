@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Self
 from weakref import WeakKeyDictionary
 
 import grpc.aio
+from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.keep_alive import now
@@ -43,8 +44,7 @@ LARGE_ANSWER = 1024 * 1024  # bytes
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class Interest:
+class Interest(Struct, frozen=True):
     """The events that a watch wants. `progress`: also deliver WatchProgress, which etcd sends every
     ten minutes if there are no events."""
 

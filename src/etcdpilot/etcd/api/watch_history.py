@@ -13,7 +13,8 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from copy import replace
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api.keep_alive import now
@@ -37,8 +38,7 @@ READ_AGAIN = "Read the present state, and watch from the revision after it."
 Recheck = Callable[[int], Awaitable[bool]]
 
 
-@dataclass(frozen=True, slots=True)
-class RangeSummary:
+class RangeSummary(Struct, frozen=True):
     """Each put changes `newest`, and deletions change `count`. Large ranges are only counted."""
 
     revision: int

@@ -12,10 +12,10 @@ import threading
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 import grpc
+from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
 
@@ -25,8 +25,7 @@ PIECES_WAITING = 3
 LINGER_SECONDS = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class StreamPiece:
+class StreamPiece(Struct, frozen=True):
     """Consecutive bytes of the stream. `remaining` is the size of the rest. The last piece is empty
     and has `ended` set."""
 

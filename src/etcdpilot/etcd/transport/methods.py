@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from copy import replace
-from dataclasses import dataclass
 from enum import Enum
 
 from google.protobuf.message import Message
+from msgspec import Struct
 
 from etcdpilot.etcd import etcd_pb2 as pb
 
@@ -19,8 +19,7 @@ class CallKind(Enum):
     BOTH_STREAM = "both stream"
 
 
-@dataclass(frozen=True, slots=True)
-class RpcMethod[Request: Message, Answer: Message]:
+class RpcMethod[Request: Message, Answer: Message](Struct, frozen=True):
     """One call.
 
     `repeatable`: carrying it out twice has the same effect as once, so it may go to the next

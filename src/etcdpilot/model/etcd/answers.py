@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Iterator
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
 
 from etcdpilot.libs.key_value import KeyValue
 
 
-@dataclass(frozen=True, slots=True)
-class Header:
+class Header(Struct, frozen=True):
     """Who answered, and at which revision of the store (0 where the call does not touch it)."""
 
     cluster_id: int
@@ -20,8 +20,7 @@ class Header:
     raft_term: int
 
 
-@dataclass(frozen=True, slots=True)
-class RangeResult:
+class RangeResult(Struct, frozen=True):
     """`count`: all keys in the range, even beyond the limit. `more`: whether there are such
     keys."""
 
@@ -41,16 +40,14 @@ class RangeResult:
         return True
 
 
-@dataclass(frozen=True, slots=True)
-class PutResult:
+class PutResult(Struct, frozen=True):
     """`previous`: only if requested, and the key existed."""
 
     header: Header
     previous: KeyValue | None
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteResult:
+class DeleteResult(Struct, frozen=True):
     """`deleted`: the number of keys. `previous`: only if requested."""
 
     header: Header
@@ -65,8 +62,7 @@ class DeleteResult:
         return True
 
 
-@dataclass(frozen=True, slots=True)
-class TxnResult:
+class TxnResult(Struct, frozen=True):
     """`succeeded`: the conditions held. `results` are those of the branch that ran, in its
     order."""
 
@@ -89,8 +85,7 @@ class EventType(Enum):
     DELETE = "delete"
 
 
-@dataclass(frozen=True, slots=True)
-class WatchEvent:
+class WatchEvent(Struct, frozen=True):
     """One change of one key. `previous`: only if requested, and not compacted."""
 
     type: EventType
@@ -102,23 +97,20 @@ class WatchEvent:
         return self.kv.mod_revision
 
 
-@dataclass(frozen=True, slots=True)
-class WatchProgress:
+class WatchProgress(Struct, frozen=True):
     """Every event up to and including this revision has been delivered."""
 
     revision: int
 
 
-@dataclass(frozen=True, slots=True)
-class Lease:
+class Lease(Struct, frozen=True):
     """A granted lease; `ttl` in seconds, as etcd chose it (it has a minimum of its own)."""
 
     id: int
     ttl: int
 
 
-@dataclass(frozen=True, slots=True)
-class LeaseTimeToLive:
+class LeaseTimeToLive(Struct, frozen=True):
     """The remaining seconds (-1: expired or revoked), and those granted. `keys`: only if
     requested."""
 
@@ -128,8 +120,7 @@ class LeaseTimeToLive:
     keys: tuple[bytes, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class MemberEntry:
+class MemberEntry(Struct, frozen=True):
     """An entry of the member list. A member that never started has no name and no client URLs."""
 
     id: int
@@ -143,16 +134,14 @@ class MemberEntry:
         return set(self.peer_urls) == set(peer_urls)
 
 
-@dataclass(frozen=True, slots=True)
-class MemberList:
+class MemberList(Struct, frozen=True):
     """All members, as the one that answered knows them."""
 
     header: Header
     members: tuple[MemberEntry, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class MemberAdded:
+class MemberAdded(Struct, frozen=True):
     """The new member's entry, and the new member list."""
 
     header: Header
@@ -160,8 +149,7 @@ class MemberAdded:
     members: tuple[MemberEntry, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class MemberStatus:
+class MemberStatus(Struct, frozen=True):
     """The status of one member. `leader` is 0 without a leader.
 
     None means that this release does not report it: `storage_version`, `db_size_quota` and
@@ -212,16 +200,14 @@ class AlarmType(Enum):
     CORRUPT = "CORRUPT"
 
 
-@dataclass(frozen=True, slots=True)
-class Alarm:
+class Alarm(Struct, frozen=True):
     """It lasts until it is disarmed."""
 
     member_id: int
     type: AlarmType
 
 
-@dataclass(frozen=True, slots=True)
-class HashOfKeys:
+class HashOfKeys(Struct, frozen=True):
     """CRC-32C of a member's keys up to `revision`. Comparable only with the same compact
     revision."""
 
@@ -231,8 +217,7 @@ class HashOfKeys:
     compact_revision: int
 
 
-@dataclass(frozen=True, slots=True)
-class AuthStatus:
+class AuthStatus(Struct, frozen=True):
     """`auth_revision` grows with each change of users and roles."""
 
     header: Header
@@ -248,8 +233,7 @@ class Access(Enum):
     READWRITE = "readwrite"
 
 
-@dataclass(frozen=True, slots=True)
-class Permission:
+class Permission(Struct, frozen=True):
     """Access to `key`, or to `[key, range_end)`; a `range_end` of one zero byte means "to the
     end"."""
 

@@ -22,10 +22,8 @@ NEVER_VOTES = (
 )
 
 
-class HiddenLearner(MemberEntry):
+class HiddenLearner(MemberEntry, frozen=True):
     """Is a member that etcd lists as a voter, and that raft keeps as a learner (etcd#21694)."""
-
-    __slots__ = ()
 
     @classmethod
     def of(cls, entry: MemberEntry) -> HiddenLearner:

@@ -19,8 +19,8 @@ from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.kept_copies import NOT_KEPT, KeptPlace
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
-from etcdpilot.model.reports.starts import DataReport, MemberLocation
 from etcdpilot.model.state.member_state import majority
+lazy from etcdpilot.model.reports.starts import DataReport, MemberLocation
 
 if TYPE_CHECKING:
     from etcdpilot.libs.wal.summary import EntryMark

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
+lazy from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
 
 # The URLs whose scheme decides whether etcd uses the file, its option, and its purpose.
 OPTIONS = (

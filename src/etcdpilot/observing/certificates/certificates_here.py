@@ -10,7 +10,6 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec import kubeadm
@@ -19,8 +18,9 @@ from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE as THIS_MACHINE
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
 from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate, named_files
-from etcdpilot.observing.installed.consumers import consumers_in, files_on
 from etcdpilot.observing.installed.dated_certificates import certificates_in
+lazy from etcdpilot.hosts.foreign.this_machine import LocalMachine
+lazy from etcdpilot.observing.installed.consumers import consumers_in, files_on
 
 MISSING = Unknown("It is missing.")
 
