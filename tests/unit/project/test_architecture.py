@@ -222,7 +222,7 @@ def test_only_plan_of_makes_a_plan_or_decides_on_its_steps():
             making.add(Path(file).name)
         if called == "replace" and any(each.arg == "steps" for each in call.keywords):
             changing.add(Path(file).name)
-    assert making == {"general_checks.py", "saved_plans.py"}
+    assert making == {"general_checks.py", "stored_plan.py"}
     assert changing == {"general_checks.py", "saved_plans.py", "guard_files.py"}
 
 
@@ -259,7 +259,7 @@ def test_only_one_module_knows_how_the_role_of_a_member_is_written():
             assert not isinstance(call.args[0], ast.Constant), file
         if called == "read_member":
             readers.add(Path(file).name)
-    assert readers <= {"codec.py", "marker.py", "recorded_state.py"}
+    assert readers <= {"json_values.py", "marker.py"}
 
 
 def test_only_the_cluster_file_knows_which_source_of_certificates_a_cluster_has():
