@@ -199,7 +199,7 @@ def test_the_proxy_of_the_environment_is_used_as_by_kubectl(server, exceptions, 
 
 
 def test_without_the_extra_the_error_says_how_to_install_it(monkeypatch):
-    monkeypatch.setattr(api_factory, "LIBRARIES", ("not_installed",))
+    monkeypatch.setitem(sys.modules, "wsproto", None)
     with pytest.raises(MissingExtra, match=r"etcdpilot\[kubernetes\]"):
         api_factory.open_api("never read")
 
