@@ -25,7 +25,11 @@ AwareTime = Annotated[datetime, Meta(tz=True)]
 
 
 class Tagged(Struct, frozen=True, tag_field=TAG, tag=True):
-    """The base of the members of a stored union. Their objects name their class."""
+    """The base of values whose objects name their class, as the members of a stored union must."""
+
+    def __ne__(self, other: object) -> bool:
+        """Follow the `__eq__` of a subclass, which a Struct does not do by itself."""
+        return not self == other
 
 
 def to_json(value: object, shown_for: Selection | None = None) -> Any:

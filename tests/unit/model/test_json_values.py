@@ -14,9 +14,10 @@ from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.plans.saved_plans import plan_from_document, plan_to_document
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.lost_hosts import LostHost
-from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.membership import Membership, Quorum
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.correction_steps import CorrectMembers
+from etcdpilot.model.steps.steps import StartMembers
 
 NOON = datetime(2027, 1, 8, 12, tzinfo=UTC)
 ADVICE = Remedy("Run:", Command("member replace {} HOST", "a"), Command.shell("ls > x"))
@@ -52,6 +53,15 @@ def test_a_kept_copy_of_a_replaced_member_keeps_its_role():
 def test_damage_is_a_value_error(kind, document):
     with pytest.raises(ValueError, match=r"since|version|Expected|Invalid value"):
         from_json(kind, document)
+
+
+def test_fields_that_only_explain_are_not_compared():
+    for one, other in (
+        (Quorum(3, 2), Quorum(3, 2, hidden=1)),
+        (StartMembers(("a",)), StartMembers(("a",), running=("a",))),
+    ):
+        assert (one == other, one != other, len({one, other})) == (True, False, 1)
+    assert Quorum(3, 2) != Quorum(3, 3) and StartMembers(("a",)) != StartMembers(("b",))
 
 
 def test_the_files_of_a_correction_are_neither_saved_nor_shown():

@@ -5,16 +5,15 @@ It contains no secrets: steps are sentences, and files are only named.
 
 from datetime import datetime
 
-from msgspec import Struct
-
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.json_values import Tagged
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 
 
-class OutlinedStep(Struct, frozen=True):
+class OutlinedStep(Tagged, frozen=True):
     """A step in words, and the quorum while it is under way and afterwards."""
 
     title: str
@@ -26,7 +25,7 @@ class OutlinedStep(Struct, frozen=True):
     hosts: tuple[str, ...] = ()  # members whose hosts it changes
 
 
-class PlanOutline(Struct, frozen=True):
+class PlanOutline(Tagged, frozen=True):
     """A plan in words. `files` are the names of files that change, with the member and how."""
 
     cluster: str
@@ -84,7 +83,7 @@ def states_of(membership: Membership) -> tuple[tuple[str, str], ...]:
     return tuple((name, state.value) for name, state in membership.states)
 
 
-class StepProgress(Struct, frozen=True):
+class StepProgress(Tagged, frozen=True):
     """How far a step is. `state` is started, done, failed or stale."""
 
     state: str
@@ -93,7 +92,7 @@ class StepProgress(Struct, frozen=True):
     seconds: float = 0.0
 
 
-class RecordedPlan(Struct, frozen=True):
+class RecordedPlan(Tagged, frozen=True):
     """A plan that was carried out, and what became of its steps, in their order. A run has several
     plans if the cluster changed meanwhile."""
 
@@ -102,7 +101,7 @@ class RecordedPlan(Struct, frozen=True):
     stopped: tuple[tuple[str, ...], ...] = ()  # for each step, see `out_of_service`
 
 
-class RecordedRun(Struct, frozen=True):
+class RecordedRun(Tagged, frozen=True):
     """One run of a command that changes a cluster. `running`: its process still works on it."""
 
     id: str

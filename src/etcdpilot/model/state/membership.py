@@ -7,6 +7,7 @@ from copy import replace
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
+from etcdpilot.model.json_values import Tagged
 from etcdpilot.model.state.member_state import Standing, majority
 
 LAGGING = 1000  # log entries behind the most recent member
@@ -23,8 +24,7 @@ class MemberState(Enum):
     DOWN = "down"  # a voter that a plan cannot use; its `Standing` says why
 
 
-@dataclass(frozen=True, slots=True)
-class Quorum:
+class Quorum(Tagged, frozen=True):
     """Counts the voters of a cluster, and tells whether enough of them work for a quorum.
 
     `answering` voters work together; `hidden` of them have not told this machine so. `leaderless`
@@ -35,11 +35,20 @@ class Quorum:
 
     voters: int
     answering: int
-    hidden: int = field(default=0, compare=False)
-    leaderless: int = field(default=0, compare=False)
-    unseen: int = field(default=0, compare=False)
-    is_listed: bool = field(default=True, compare=False)
-    unreached: int = field(default=0, compare=False)
+    hidden: int = 0
+    leaderless: int = 0
+    unseen: int = 0
+    is_listed: bool = True
+    unreached: int = 0
+
+    def __eq__(self, other: object) -> bool:
+        """Compare the voters and those that answer. The other fields only explain them."""
+        if not isinstance(other, Quorum):
+            return NotImplemented
+        return (self.voters, self.answering) == (other.voters, other.answering)
+
+    def __hash__(self) -> int:
+        return hash((self.voters, self.answering))
 
     @classmethod
     def of(cls, voters: Collection[Standing], *, proven: bool, is_listed: bool = True) -> Quorum:

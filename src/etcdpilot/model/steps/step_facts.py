@@ -95,9 +95,6 @@ class StepFacts(Tagged, frozen=True, forbid_unknown_fields=True):
     def __eq__(self, other: object) -> bool:
         return type(other) is type(self) and other.compared == self.compared
 
-    def __ne__(self, other: object) -> bool:
-        return not self == other
-
     def __hash__(self) -> int:
         return hash(tuple(self.compared.values()))
 
