@@ -810,6 +810,15 @@ def test_plain_backups_get_a_key_from_upkeep_install_unless_the_file_has_one(key
     assert command in str(finding.remedy)
 
 
+def test_a_snapshot_that_failed_for_lack_of_a_login_gets_the_advice_for_that() -> None:
+    evidence = cluster_evidence(**managed(2, failed_backup="etcd-backup.service"))
+    missing = MissingSchedule("Only root may take them.", Command("apply"))
+    evidence = replace(evidence, desired=replace(evidence.desired, missing_snapshots=missing))
+    (finding,) = (each for each in diagnose(evidence) if each.rule == "BAK-004")
+    assert "journalctl" not in str(finding.remedy)
+    assert re.search(r"(?s)apply.*systemctl start etcd-backup", str(finding.remedy))
+
+
 def test_a_healthy_cluster_has_no_findings() -> None:
     assert diagnose(cluster_evidence()) == ()
     deep = "a write, and the keys themselves: etcdpilot doctor --deep"

@@ -115,15 +115,23 @@ def failed_snapshots(evidence: ClusterEvidence) -> Iterator[Finding]:
         if not unit or (folder and has_ended(folder, RunOutcome.SKIPPED)):
             continue
         why = "This host has only older backups."
-        if folder and folder.last_run and has_ended(folder, RunOutcome.FAILED):
+        cure = Remedy(
+            "On the host, this shows the reason: " + Command.shell("journalctl -u {}", unit)
+        )
+        if evidence.desired and (missing := evidence.desired.missing_snapshots):
+            why, cure = f"{why} {missing.what}", Remedy(missing.command)
+        elif folder and folder.last_run and has_ended(folder, RunOutcome.FAILED):
             why += f" At {time_text(folder.last_run.at)}: {folder.last_run.text}"
+        again = "When that is corrected, this takes a new one there: " + Command.shell(
+            "systemctl start {}", unit
+        )
         yield Finding(
             HOST_BACKUP_FAILED,
             Severity.ERROR if folder else Severity.WARNING,
             name,
             "The last backup that the member took on its host failed.",
             why,
-            "On the host, this shows the reason: " + Command.shell("journalctl -u {}", unit),
+            Remedy(cure, again),
         )
 
 
