@@ -6,9 +6,9 @@ import subprocess
 import sys
 
 FOR_CHANGES = {"asyncssh", "pydantic", "rich", "sqlite3", "etcdpilot.applying.executor"}
-FOR_DOCTOR = {"cryptography", "etcdpilot.planning", "etcdpilot.rendering.consumers"}
+FOR_DOCTOR = {"cryptography.x509", "etcdpilot.planning", "etcdpilot.rendering.consumers"}
 UNUSED = (
-    ("kv get key", FOR_DOCTOR | {"etcdpilot.workflows.context.external"}),
+    ("kv get key", FOR_DOCTOR | {"cryptography", "etcdpilot.workflows.context.external"}),
     ("status", FOR_DOCTOR),
     ("doctor", {"etcdpilot.observing.installed.own_machine"}),
 )
