@@ -10,7 +10,10 @@ from etcdpilot.workflows.context.resources import ETCD_CLUSTER
 from lab.support.paths import ROOT, cache_folder
 
 LUA = cache_folder() / "tools/lua5.1/usr/bin/lua5.1"
-pytestmark = pytest.mark.skipif(not LUA.exists(), reason="needs Lua: run lab/bin/binaries --tools")
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.skipif(not LUA.exists(), reason="needs Lua: run lab/bin/binaries --tools"),
+]
 
 LINES = (ROOT / "tests/data/kubernetes/statuses.jsonl").read_text().splitlines()
 RECORDED = {each["case"]: each for each in map(json.loads, LINES)}
