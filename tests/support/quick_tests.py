@@ -17,7 +17,7 @@ from tests.support.durations import RECORD, file_name, parse_processor_times
 from tests.support.rotation import is_release, parameters_of
 
 QUICK_FOLDERS = ("tests/unit/", "tests/scenarios/")
-MOST_SECONDS = 3
+MOST_SECONDS = 2
 
 
 @cache
