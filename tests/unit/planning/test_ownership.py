@@ -281,4 +281,4 @@ def test_destroy_names_the_member_whose_data_it_cannot_keep(is_deleted):
     hosts = dict(inputs.observed.hosts) | {name: Known(host)}
     inputs = replace(inputs, observed=replace(inputs.observed, hosts=tuple(hosts.items())))
     warnings = destroy_plan(inputs, frozenset(), contained=False).warnings
-    assert any(f"{name} will not be kept" in each for each in warnings) == is_deleted
+    assert any(f"{name} will not be kept" in str(each) for each in warnings) == is_deleted

@@ -1,5 +1,6 @@
 """What opens and ends a problem, and which messages follow."""
 
+import json
 from copy import replace
 from datetime import UTC, datetime, timedelta
 
@@ -19,6 +20,8 @@ from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.spec.notices import SentNotices
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal
 from etcdpilot.planning.commands.notices import KEPT_WORDINGS, new_notices, still_known
+from etcdpilot.state.migrate import UPKEEP, present_note
+from etcdpilot.state.places import RecordPlaces
 
 START, DAY = datetime(2026, 3, 2, tzinfo=UTC), timedelta(days=1)
 FULL = Trouble("backup", "The store cannot be written.", "Only 3 MiB are free in /b/tmpabc.")
@@ -136,12 +139,13 @@ def test_an_accepted_warning_hides_no_error_and_no_other_finding_or_deadline():
     assert run(replace(EXPIRY, deadline=START + 400 * DAY)) == ["problem"]
 
 
-def test_what_an_earlier_release_has_sent_stays_open_and_is_not_sent_again():
+def test_what_an_earlier_release_has_sent_stays_open_and_is_not_sent_again(tmp_path):
     run, time = Runs(), START.isoformat()
     troubles = [{"key": x.key, "what": x.what, "why": x.why} for x in (FULL, EXPIRY)]
     result = {"task": "doctor", "outcome": "failed", "text": "", "troubles": troubles}
     task = {"result": result, "ended": time, "completed": None}
-    run.record = from_json(UpkeepRecord, {"tasks": [task]})
+    stored = present_note(UPKEEP, json.dumps({"tasks": [task]}).encode(), RecordPlaces(tmp_path))
+    run.record = from_json(UpkeepRecord, json.loads(stored))
     run.sent = from_json(SentNotices, {"notices": [x | {"event": "problem"} for x in troubles]})
     assert len(run.problems.errors) == 2
     assert run(FULL, replace(EXPIRY, severity=Severity.CRITICAL)) == []
