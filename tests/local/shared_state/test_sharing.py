@@ -55,7 +55,7 @@ def test_it_shows_what_it_will_do_and_changes_nothing_without_consent(tmp_path: 
     machine.edit(store=str(tmp_path / "store"), encrypt_to=machine.public)
     before = machine.file.read_text()
     asked = machine.run("state", "share", code=3)
-    assert "(4 records)" in asked.out and f"+ {machine.public}" in asked.out
+    assert "(5 records)" in asked.out and f"+ {machine.public}" in asked.out
     assert machine.file.read_text() == before and not list(tmp_path.rglob("*.age"))
     assert "etcdpilot state share" in machine.run("apply", "--yes", code=3).err
 
