@@ -22,14 +22,15 @@ from etcdpilot.planning.checks.proof import planned_steps
 from tests.unit.planning.checks.inputs import A, inputs
 
 NEW_STEPS = """
-class Silent(OfMember, KeepsMembership):
+class Silent(OfMember, KeepsMembership, frozen=True):
+    member: str
     traits = Trait.NONE
 
-class Declared(Silent):
+class Declared(Silent, frozen=True):
     effects = NO_EFFECT
 
-Silent()
-Declared()
+Silent("a")
+Declared("a")
 """
 
 
@@ -39,9 +40,13 @@ def test_no_step_inherits_its_effects():
 
 @pytest.mark.lab
 def test_mypy_refuses_a_step_without_effects(tmp_path):
+    """The copy imports only msgspec, so that mypy need not read the package."""
     with open(step_facts.__file__) as source:
-        (tmp_path / "steps.py").write_text(source.read() + NEW_STEPS)
-    options = ["--no-site-packages", "--ignore-missing-imports", "--cache-dir=/dev/null"]
+        alone = source.read().replace(
+            "etcdpilot.model.json_values import", "msgspec import Struct as"
+        )
+    (tmp_path / "steps.py").write_text(alone.replace("from etcdpilot.", "from absent.") + NEW_STEPS)
+    options = ["--ignore-missing-imports", "--cache-dir=/dev/null"]
     command = [sys.executable, "-m", "mypy", "--config-file=", *options, "steps.py"]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     (error,) = (line for line in result.stdout.splitlines() if "error:" in line)
