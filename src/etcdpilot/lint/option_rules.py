@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.lint.value_rules import GO_BOOLEANS
 from etcdpilot.model.advice import Act, instruct
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import (
     BY_NAME,
     FORMER_NAMES,
@@ -32,6 +34,8 @@ DESTRUCTIVE = {
     "force-new-cluster": "drop all other members at every start",
     "unsafe-no-fsync": "lose acknowledged writes in a power cut",
 }
+# A flag and its value without "=": a path, a URL or a number, or anything after a colon.
+WITHOUT_EQUALS = re.compile(r"([a-z0-9-]+?)(?::|(?=\.?/|https?://|unixs?://|\d+[a-z]?$))(.+)")
 
 
 def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
@@ -44,6 +48,9 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             continue  # the name is filled in
         if setting.option in FORMER_NAMES:
             yield from former_name(setting, start, releases)
+            continue
+        if separated := with_equals(setting):
+            yield missing_equals(setting, separated, is_alone=names[separated.option] == 1)
             continue
         close = nearest(setting.option, releases[-1])
         meant = close and spelled(setting, close)
@@ -84,6 +91,32 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             )
 
 
+def with_equals(setting: Setting) -> Setting | None:
+    """Return the setting that is meant, if this flag lacks the "=" before its value."""
+    parts = WITHOUT_EQUALS.fullmatch(setting.option)
+    if not parts or setting.source is not SettingSource.FLAG or setting.value != "true":
+        return None
+    meant = option(parts[1])
+    if meant is None or meant.kind is OptionKind.BOOL or option(setting.option):
+        return None
+    value = parts[2]
+    return replace(setting, option=parts[1], value=value, value_place=setting.place.part(value))
+
+
+def missing_equals(setting: Setting, meant: Setting, *, is_alone: bool) -> LintFinding:
+    """Report such a flag. If the option is set elsewhere too, a person has to choose a value."""
+    name = setting.option.removesuffix(meant.value or "")  # with its colon, if it has one
+    place = setting.place.part(name)
+    return setting.finding(
+        "LINT-001",
+        'lacks the "=" before its value',
+        "etcd does not start with an option that it does not have.",
+        f"Write --{meant.option}={meant.value}.",
+        edits=(Edit(place, f"{meant.option}="),) if place.text == name else (),
+        correction=Correction.FLAG_PUNCTUATION if is_alone else None,
+    )
+
+
 def _letters(name: str) -> str:
     return name.lower().replace("-", "").replace("_", "")
 
@@ -118,7 +151,7 @@ def former_name(setting: Setting, start: EtcdStart, releases: Releases) -> Itera
 def meant_names(start: EtcdStart, release: Version) -> Counter[str | None]:
     """How many settings have each name, or would get it. With more than one, a new name would
     silently choose between two values."""
-    options = (each.option for each in start.settings)
+    options = ((with_equals(each) or each).option for each in start.settings)
     return Counter(name if option(name) else nearest(name, release) for name in options)
 
 
@@ -127,6 +160,7 @@ def as_meant(start: EtcdStart, releases: Releases) -> EtcdStart:
     names = meant_names(start, releases[-1])
 
     def meant(setting: Setting) -> Setting:
+        setting = with_equals(setting) or setting
         close = None if option(setting.option) else nearest(setting.option, releases[-1])
         if not close or names[close] > 1 or close in DESTRUCTIVE or setting.option in FORMER_NAMES:
             return setting

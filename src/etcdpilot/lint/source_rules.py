@@ -21,17 +21,26 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             is_passed_on = re.search(rf"\$[{{(]?{re.escape(setting.name)}\b", other.place.text)
             keep, going = ("variable", other) if is_passed_on else ("flag", setting)
             is_certain = setting.value is not None and setting.value == other.value
+            remedy = f"Keep the {keep}, and remove {going.written}."
+            edits: tuple[Edit, ...] = (going.removal,)
             if is_passed_on:  # without the flag, etcd needs the variable itself
                 before = start.fragment.text[start.fragment.start : start.place.start]
                 gets_variable = start.is_service and not DROPS_VARIABLES.search(before)
                 is_whole_value = other.value_place.text.strip("\\\"'${}()") == setting.name
                 is_certain = gets_variable and (is_certain or is_whole_value)
+                if not is_whole_value:  # the flag adds to the variable
+                    remedy = (
+                        f"Give the variable the flag's whole value, and remove {other.written}."
+                    )
+                    edits = (setting.with_value(other.value), *edits) if other.value else ()
+            elif not is_certain:
+                remedy += " If their values differ, first give the flag the right one."
             yield setting.finding(
                 "LINT-003",
                 f"is also set by the flag {other.written}{_where(setting, other)}",
                 "etcd does not start if an option is set in both places, even with the same value.",
-                f"Keep the {keep}, and remove {going.written}.",
-                edits=(going.removal,),
+                remedy,
+                edits=edits,
                 correction=Correction.FLAG_AND_VARIABLE if is_certain else None,
             )
         elif setting.source is SettingSource.FLAG and other is not setting and other:

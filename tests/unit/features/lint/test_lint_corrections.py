@@ -10,7 +10,7 @@ from etcdpilot.lint.correction_check import UnsafeCorrection
 from etcdpilot.lint.settings import Setting
 from etcdpilot.lint.texts import Edit, Place
 from etcdpilot.model.errors import SpecError
-from tests.unit.features.lint.lint_runs import found_in, run
+from tests.unit.features.lint.lint_runs import corrected, found_in, run
 
 START = "ExecStart=/usr/bin/etcd --name=a --data-dir=/d\n"
 POD = "apiVersion: v1\nkind: Pod\nspec:\n  containers:\n  - name: etcd\n"
@@ -49,6 +49,11 @@ CASES = {
         "etcd.service",
         unit("Environment=ETCD_NAME=a", "ExecStart=/bin/etcd --name=${ETCD_NAME} --data-dir=/d"),
         unit("Environment=ETCD_NAME=a", "ExecStart=/bin/etcd --data-dir=/d"),
+    ),
+    "flags without their equals signs": (
+        "etcd.service",
+        unit("ExecStart=/bin/etcd --name:a --data-dir/d --snapshot-count9000"),
+        unit("ExecStart=/bin/etcd --name=a --data-dir=/d --snapshot-count=9000"),
     ),
     "a comment behind a backslash": (
         "etcd.service",
@@ -255,3 +260,25 @@ def test_a_file_that_was_saved_again_meanwhile_is_not_overwritten(tmp_path, monk
     )
     assert isinstance(run("--fix", str(path)).exception, SpecError)
     assert path.read_text() == "newer"
+
+
+@pytest.mark.parametrize(
+    "flag", ["--peer-cert-file=/etc/peer.pem", "--listen-metrics-urls=http://127.0.0.1:2381"]
+)
+def test_a_flag_without_its_equals_sign_gets_one_and_is_not_missed(flag):
+    peers = "--listen-peer-urls=https://10.0.1.10:2380 --peer-key-file=/etc/key.pem"
+    right = unit(f"{START.strip()} {flag} {peers if 'peer' in flag else ''}")
+    wrong = right.replace(flag, flag.replace("=", ""))
+    assert corrected(wrong) == corrected(right)
+    assert len(found_in(wrong)) == len(found_in(right)) + 1
+
+
+@pytest.mark.parametrize("more", ["http://127.0.0.1:2381", "${OF_ANOTHER_FILE}"])
+def test_no_diff_drops_what_a_flag_adds_to_its_variable(more):
+    variable = "ETCD_LISTEN_METRICS_URLS"
+    text = unit(
+        f"Environment={variable}=http://10.0.1.10:2381",
+        f"{START.strip()} --listen-metrics-urls=${{{variable}}},{more}",
+    )
+    assert "LINT-003" in {each.rule for each in found_in(text)}
+    assert more in corrected(text) and "10.0.1.10" in corrected(text)
