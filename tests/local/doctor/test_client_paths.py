@@ -127,6 +127,13 @@ async def test_a_configuration_file_turns_the_gateway_of_3_4_off(tmp_path):
         file = await restart_with_file(cluster)
         found = finding(await diagnosed(cluster), "CONS-003")
         assert found.severity is Severity.WARNING and str(file) in str(found.remedy)
+        async with client_of(cluster) as client:
+            await client.kv.put("/service/of/somebody", "else")
+            assert finding(await diagnosed(cluster), "CONS-003").severity is Severity.WARNING
+            await client.kv.put("/service/main/initialize", "7")
+            await client.kv.put("/apisix/routes/", "init_dir")
+        needed = finding(await diagnosed(cluster), "CONS-003")
+        assert needed.severity is Severity.ERROR and "by APISIX and Patroni" in needed.why
         name, value = option_in(found.remedy)
         await restart_with_file(cluster, **{name: json.loads(value)})
         assert finding(await diagnosed(cluster), "CONS-003") is None
@@ -166,9 +173,11 @@ async def test_a_gateway_that_its_own_member_refuses_is_named(tmp_path):
                 await settled(client)
             return finding(await diagnose_external_cluster(config), "CONS-004")
 
-        assert "signed by a CA in its `trusted-ca-file`" in str(
-            (await with_certificate(public.folder)).remedy
-        )
+        async with client_of(cluster) as client:
+            await client.kv.put("/apisix/routes/", "init_dir")
+        broken = await with_certificate(public.folder)
+        assert "signed by a CA in its `trusted-ca-file`" in str(broken.remedy)
+        assert broken.severity is Severity.ERROR and "needed by APISIX" in broken.why
         assert await with_certificate(cluster.folder) is None
 
 

@@ -63,9 +63,8 @@ def consumers_of(evidence: ClusterEvidence, api: ClientApi) -> list[Consumer]:
 
 def gateway_users(evidence: ClusterEvidence) -> tuple[str, ...]:
     found = (each.program for each in consumers_of(evidence, ClientApi.GATEWAY))
-    return tuple(dict.fromkeys(found)) or (
-        evidence.desired.gateway_users if evidence.desired else ()
-    )
+    declared = evidence.desired.gateway_users if evidence.desired else ()
+    return tuple(dict.fromkeys(found)) or declared or evidence.gateway_users
 
 
 def who_fails(evidence: ClusterEvidence) -> str:

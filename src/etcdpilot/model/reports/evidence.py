@@ -367,6 +367,7 @@ class ClusterEvidence(Struct, frozen=True):
     lost_probes: tuple[tuple[str, LostMemberProbes], ...] = ()  # by NAME=PEER-URL, of unread hosts
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
+    gateway_users: tuple[str, ...] = ()  # by their keys, and only if a gateway does not work
     tunnels: tuple[NeededTunnel, ...] = ()
     client_ports: tuple[PortAccess, ...] = ()  # of members that were asked from their own hosts
     unread_hosts: tuple[str, ...] = ()  # that --host names

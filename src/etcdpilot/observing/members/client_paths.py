@@ -19,11 +19,12 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.etcd.v2.v2_api import v2_store_at
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl, is_address, is_own_machine
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.client_paths import (
     Addresses,
     ClientAdmission,
@@ -46,6 +47,9 @@ WANTS_LOGIN = ("etcdserver: user name is empty", "etcdserver: permission denied"
 CANNOT_DIAL = "while dialing"  # the words of gRPC for a failure before the handshake
 HOST_MISMATCH = (62, 64)  # of OpenSSL's X509_V_ERR_…
 CERTIFICATE_SECONDS = 2.0
+# The prefix and the end of a key. Other programs use /service/ too.
+KEYS_OF_USERS = {"APISIX": ("/apisix/", b""), "Patroni": ("/service/", b"/initialize")}
+FIRST_KEYS, KEYS_SECONDS = 200, 2.0
 MISDIRECTED = 421
 SERVER_ID = re.compile(r'etcd_server_id\{server_id="(\w+)')
 
@@ -101,6 +105,27 @@ async def gateway_at(session: HttpSession, release: Version) -> GatewayAnswer:
         reached = session.endpoint.secure and CANNOT_DIAL not in error
         return GatewayAnswer(GatewayState.BROKEN, prefix, said=printable(error), at_tls=reached)
     raise ValueError(f"{path} answered {answer.status}")
+
+
+async def gateway_users_by_keys(
+    evidence: ClusterEvidence, connection: ClusterConnection
+) -> tuple[str, ...]:
+    """Name the programs that need the gateway, and have keys at their default prefixes.
+
+    It asks only if a gateway is off or broken. Keys that this user may not read name nobody.
+    """
+    answers = known_values((each.name, each.gateway) for each in evidence.members if each.answers)
+    if not any(x.state in (GatewayState.OFF, GatewayState.BROKEN) for x in answers.values()):
+        return ()
+    users, keys = [], connection.client().kv
+    for program, (prefix, ending) in KEYS_OF_USERS.items():
+        with suppress(EtcdpilotError):
+            first = await keys.range(
+                prefix, prefix=True, limit=FIRST_KEYS, keys_only=True, timeout=scaled(KEYS_SECONDS)
+            )
+            if any(each.key.endswith(ending) for each in first.kvs):
+                users.append(program)
+    return tuple(users)
 
 
 def fields_of(answer: HttpResponse) -> dict[str, object]:

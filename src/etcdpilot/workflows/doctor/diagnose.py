@@ -45,7 +45,7 @@ from etcdpilot.observing.installed.consumers import (
     consumers_in,
     probes_in,
 )
-from etcdpilot.observing.members.client_paths import try_names
+from etcdpilot.observing.members.client_paths import gateway_users_by_keys, try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leader_calls import try_leader_calls
 from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
@@ -98,8 +98,10 @@ async def with_names_and_elections(
     """Add whether the names that clients use work, and the elections that the logs show.
 
     If there is `recent` evidence, both are copied from it instead. Logs are read only if the hosts
-    are known, and a member counts leader changes that no restart explains.
+    are known, and a member counts leader changes that no restart explains. Who needs a gateway that
+    fails is asked each time.
     """
+    evidence = replace(evidence, gateway_users=await gateway_users_by_keys(evidence, connection))
     if recent is not None:
         return replace(evidence, client_names=recent.client_names, elections=recent.elections)
     if (context or evidence.installed) and election_witness(evidence):
