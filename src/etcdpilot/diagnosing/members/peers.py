@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.members.options import options_in_effect, options_of, 
 from etcdpilot.diagnosing.wording.option_edits import restart_with
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
-from etcdpilot.model.advice import Act, Command, instruct
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.code_names import PEERS_BLOCKED
 from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding, Severity
@@ -176,7 +176,8 @@ def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"Members run, but cannot connect to each other: {links}.",
             closed_ports(members, evidence) or "Without these connections, they elect no leader.",
             "Do not restart them. On each host, check that the peer URLs of the others can be reached: "
-            f"{peer_urls(members)}. Look at the firewall first, then at the peer certificates.",
+            f"{peer_urls(members)}. Look at the firewall first, then at the peer certificates, "
+            "then at whether their logs still grow: etcd is stuck if nothing reads its log.",
             isolates=names,
         )
         return
@@ -188,10 +189,23 @@ def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{one.name} and {other.name} both run, but have no connection to each other.",
             closed_ports([one, other], evidence)
             or "In a cluster of three members, the cluster stops if the third one fails.",
-            f"On the host of {one.name}, check that {peer_urls([other])} can be reached: the firewall, the peer "
-            "certificates, and the addresses in the member list.",
+            Remedy(
+                f"On the host of {one.name}, check that {peer_urls([other])} can be reached: the firewall, the peer "
+                "certificates, and the addresses in the member list.",
+                *(if_stuck(x.name) for x in (one, other) if standing(x, evidence).runs_in_vain),
+            ),
             isolates=(one.name, other.name),
         )
+
+
+def if_stuck(name: str) -> Advice:
+    """Advise on a member without a leader beside a quorum: the network need not be at fault."""
+    return instruct(
+        f"If the network is sound, {name} may be stuck, as when nothing reads its log. Check where "
+        "its log goes, then restart it.",
+        Act.RESTART,
+        on=[name],
+    )
 
 
 def pairs_apart(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberEvidence]]:
