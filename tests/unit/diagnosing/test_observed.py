@@ -146,7 +146,7 @@ def test_a_failed_join_of_k0s_keeps_the_recovery_and_forbids_the_restart(first):
     advice = Remedy(*(each.remedy for each in findings))
     assert "peerAddress" in str(findings[0].remedy) and "Do not restart" in str(findings[0].remedy)
     assert "repair --rebuild" in str(advice) and "start it" not in str(advice).lower()
-    assert "no other member answers" not in findings[0].what and not advice.edits
+    assert "member list from none" not in findings[0].what and not advice.edits
 
 
 def test_the_ca_of_one_named_host_accuses_no_other(tmp_path):
