@@ -9,6 +9,7 @@ from lab.support.extent import only_long
 from lab.support.waits import until
 from tests.hosts.broken_cluster import USUAL, Broken
 from tests.hosts.host_option import selecting
+from tests.support.stable_screens import SLOW_MEMBER
 
 pytestmark = pytest.mark.timeout(600)
 DROP_IN = "/etc/systemd/system/etcd.service.d/vault.conf"
@@ -18,6 +19,14 @@ FETCHES_KEYS = (
     "echo vault.internal is sealed; echo See vault --help.; "
     "set -x; true user add root:hush; echo hush | true http://a:hush@b; exit 3'\n"
 )
+# A member of another cluster calls twice a second, for half a minute.
+CALLS_PEER_PORT = r"""
+for n in $(seq 60); do
+    printf 'POST /raft HTTP/1.0\r\nX-Server-Version: 3.5.0\r\nX-Min-Cluster-Version: 3.0.0\r\n\r\n' \
+        >/dev/tcp/{}/2380
+    sleep .5
+done
+"""
 JOINS = "[Service]\nExecStart=/bin/sh -c 'echo the token of the server is wrong; exit 1'\n"
 
 
@@ -35,15 +44,24 @@ def test_an_unknown_fault_shows_its_lines_what_has_changed_and_what_differs(thre
     host.run("systemctl daemon-reload; systemctl start etcd", check=False)
 
     said = doctor(site)
-    evidence = said.partition("Evidence of ")[2]
+    evidence = SLOW_MEMBER.sub("", said).partition("Evidence of ")[2]
     assert "vault.internal is sealed" in evidence and "Evidence of" not in evidence
     assert f"Changed  {DROP_IN}" in evidence and "LimitNOFILE is 4242" in evidence
     assert "Does it serve?" not in said
 
-    document = doctor(site, "-o", "json")
-    (block,) = json.loads(document)["evidence"]
+    works = site.hosts[0]
+    works.write_offline("/root/stranger", CALLS_PEER_PORT.format(works.address))
+    works.run("systemd-run --unit stranger bash /root/stranger")
+    block = json.loads(doctor(site, "-o", "json"))["evidence"][0]
     assert block["command"][0].endswith("/etcd") and block["log"]["longer"]
-    assert "hush" not in json.dumps(block) + evidence + doctor(site, "--details")
+    assert len(block["data"]["members"]) == 3 and block["data"]["last_index"]
+
+    until(lambda: works.output_of("journalctl -u etcd").count("cluster ID mismatch") > 10, 30)
+    details = doctor(site, "--details")
+    works.run("systemctl stop stranger", check=False)
+    assert "hush" not in json.dumps(block) + evidence + details
+    warned = details.partition(f"Evidence of {site.named(1)}:")[2]
+    assert all(x in warned for x in ("cluster ID mismatch", "3 members", "Changed  /", " times]"))
 
 
 @only_long

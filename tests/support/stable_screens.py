@@ -26,10 +26,15 @@ ALSO_FOUND = re.compile(r" Also found: (.*)")
 LOG_EVENTS = re.compile(r"^Also in the logs of the last hour:\n(?:  .*\n)+", re.M)
 # Which warnings a member that runs has logged last is a matter of timing.
 WARNINGS_OF_MEMBER = re.compile(
-    r"\n\nEvidence of .*:\n  (?:Log|First) .*(?:\n(?: {11}|  (?:Latest|Changed) ).*)*"
+    r"\n\nEvidence of .*:\n  (?:Log|First) .*(?:\n(?: {11}|  (?:Latest|Data|Changed) ).*)*"
+)
+# The block of a member that works, and only complains of a busy machine.
+SLOW_MEMBER = re.compile(
+    r"\n\nEvidence of .*:\n(?:  State +\S+ is active .*\n)?"
+    r"  Log .*(?:heartbeat on time|overloaded|fdatasync|sync duration|tick missed).*(?:\n .*)*"
 )
 EVIDENCE_ROW = re.compile(
-    r"  (?:State|Manager|Probe|First|Latest|Log|Changed|Differs) +| {11}(?! )"
+    r"  (?:State|Manager|Probe|First|Latest|Log|Data|Changed|Differs) +| {11}(?! )"
 )
 FIXED = {
     r"\(\d+ (?:s|min) ago\)": "(2 min ago)",
@@ -45,6 +50,7 @@ FIXED = {
     r"(?<=its database \()\d+ entr(y|ies)": "0 entries",
     r"(?<=Present keys take about )\d+ B": "379 B",
     r"(?<=deleted keys about )[\d.]+ MiB": "4.5 MiB",
+    r"(?<=last index )\d+": "18",
     r"(?<=raft index )\d+": "18",
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC": "2026-03-12 09:30:00 UTC",
 }
@@ -98,6 +104,7 @@ def raised_revision(place: int) -> str:
 
 def without_signs_of_load(screen: str) -> str:
     """Leave out the warnings that a busy machine causes, also from the count in the first line."""
+    screen = SLOW_MEMBER.sub("", screen)
     screen = screen.replace(FOOTER, f"\n{FOOTER}")  # so that the last finding ends as all do
     for finding in list(FINDING.finditer(screen)):
         if finding["code"] in OF_A_BUSY_MACHINE:

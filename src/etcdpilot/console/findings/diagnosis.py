@@ -132,16 +132,21 @@ def causes_first(groups: Sequence[FindingGroup], diagnosis: Diagnosis) -> list[F
 def evidence_texts(diagnosis: Diagnosis, findings: Sequence[str], *, details: bool) -> list[str]:
     """Word the blocks of evidence below these findings, and say if no rule knows the cause."""
     from etcdpilot.diagnosing.summary.member_blocks import member_blocks
+    from etcdpilot.diagnosing.wording.whole_logs import log_command
 
     if not details and diagnosis.findings and diagnosis.findings[0].is_intended:
         return []
     evidence, is_unknown = diagnosis.evidence, is_cause_unknown(diagnosis.findings)
     blocks, above = member_blocks(evidence), " ".join(" ".join(findings).split())
+    is_explained = diagnosis.is_bad and not is_unknown
     texts = list(
-        block_texts(blocks, evidence.now, details=details, above=above, is_explained=not is_unknown)
+        block_texts(blocks, evidence.now, details=details, above=above, is_explained=is_explained)
     )
     if is_unknown:
         texts[:1] = ["\n".join((CAUSE_UNKNOWN, *texts[:1]))]
+        command = log_command(blocks[0].member, evidence) if blocks else None
+        if command and shown(command) not in above:
+            texts[-1] += f"\nThe whole log: {shown(command)}"
     return texts
 
 

@@ -28,7 +28,8 @@ def block_texts(
 
     `above` has the findings on the same screen. A log that they quote whole is not repeated. If
     the fault `is_explained`, only the last warning is shown beside the errors, and the findings
-    have said what matters of its files and options.
+    have said what matters of its files and options. So that the outage fits one screen, a block
+    without a state or an error then also leaves its data and its changes to `details`.
     """
     for alike in [[each] for each in blocks] if details else alike_blocks(blocks):
         block = alike[0]
@@ -36,6 +37,8 @@ def block_texts(
             block = replace(block, log=replace(block.log, latest=()))
         if is_explained and not details:
             block = replace(block, log=with_last_warning(block.log), files=(), options=())
+            if block.process is None and all(line.is_warning for line in block.log.latest):
+                block = replace(block, data=None, changes=())
         rows = rows_of(block, now, details=details)
         if rows:
             title = click.style(wrapped("", f"{title_of(alike)}:"), bold=True)

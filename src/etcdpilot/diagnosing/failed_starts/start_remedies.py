@@ -31,6 +31,7 @@ from etcdpilot.diagnosing.faults.unit_edits import (
 from etcdpilot.diagnosing.faults.unit_faults import files_at_fault
 from etcdpilot.diagnosing.members.hosts import ways_to_free_disk
 from etcdpilot.diagnosing.wording.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.wording.whole_logs import read_whole_log
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import (
@@ -331,8 +332,8 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
                 Command("backup verify {}", location.database, selects=False),
             )
             return Fix(
-                f"{sound}Keep its data as it is. {there}, read the lines before this one:",
-                location.log.command,
+                f"{sound}Keep its data as it is.",
+                read_whole_log(location, evidence),
                 check if member.data.unchecked else "",
             )
         case _:

@@ -22,6 +22,7 @@ from etcdpilot.diagnosing.members.membership import (
     restart_advice,
     why_down,
 )
+from etcdpilot.diagnosing.wording.whole_logs import read_whole_log
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.facts import LOST_QUORUM, Fix
 from etcdpilot.model.findings import Finding
@@ -48,6 +49,10 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     reasons = "; ".join(f"{member.url} {reason(member, evidence)}" for member in evidence.members)
     remedies = client_remedies(evidence)
+    running = [each.location for each in evidence.starts if each.runs]
+    look: Advice = "Check the endpoints, and whether etcd runs on its hosts."
+    if running:
+        look = read_whole_log(running[0], evidence)
     finding = Finding.critical(
         "CLU-022",
         CLUSTER,
@@ -55,7 +60,7 @@ def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
         "Nothing is known about the cluster itself: it may work for other clients."
         if remedies
         else "",
-        next(iter(remedies), "Check the endpoints, and whether etcd runs on its hosts."),
+        next(iter(remedies), look),
     )
     yield replace(finding, lacks_cause=bool(evidence.starts) and not remedies)
 
@@ -162,10 +167,8 @@ def regaining(
     running = tuple(name for name, each in voters.items() if not each.is_gone)
     leaderless = tuple(name for name, each in voters.items() if each.runs_in_vain)
     if quorum.voters and quorum.is_listed and len(leaderless) >= quorum.needed:
-        return (
-            "Enough members run. If they have just started, wait for the election. Otherwise they cannot talk "
-            "to each other: look at their logs, and check their peer URLs, peer certificates and firewalls."
-        )
+        wait = "Enough members run. If they have just started, wait for the election."
+        return Remedy(wait, read_whole_log(leaderless[0], evidence))
     answering = tuple(x.name for x in evidence.members if x.name in leaderless and has_served(x))
     keep = (
         f"Do not restart {listed(answering)}: without quorum, a restarted member cannot serve a snapshot."

@@ -23,6 +23,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.diagnosing.wording.option_edits import installed_as, target_of, with_places
+from etcdpilot.diagnosing.wording.whole_logs import read_whole_log
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
@@ -133,14 +134,9 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def for_running_in_vain(member: MemberEvidence, evidence: ClusterEvidence) -> Fix:
     """Advise on a member that takes no part, beside a quorum that does not need it."""
-    look = "Check its log, its disk, and its connection to the other members."
-    if not member.answers:
-        look = (
-            "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
-            "its peer certificate."
-        )
+    look = read_whole_log(member.name, evidence)
     if member.answers and standing(member, evidence).may_hang:
-        return Fix(look, restart_advice(member.name, evidence))
+        return Fix(restart_advice(member.name, evidence), look)
     installed, examination = installed_as(member.name, evidence), examination_of(member, evidence)
     if installed and installed.manager.can_start and examination and not examination.is_detached:
         restart = installed.manager.restart.on(member.name)

@@ -1,7 +1,7 @@
 """Chooses the members whose evidence is shown, and completes their blocks. It reads no finding."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
@@ -17,15 +17,18 @@ from etcdpilot.diagnosing.members.membership import reason
 from etcdpilot.diagnosing.pods.pod_blocks import with_pod_blocks
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.diagnosing.wording.option_edits import installed_as
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.redaction import HIDDEN, is_public, redacted, redacted_command
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.member_blocks import (
+    DataOutline,
     FailedProbe,
     MemberBlock,
     QuotedLine,
 )
-from etcdpilot.model.reports.starts import StartEvidence
+from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import K3s, Rancher
 from etcdpilot.model.state.installed import InstalledMember
 
@@ -39,15 +42,54 @@ ASSIGNMENT = re.compile(r"""\b([a-z][\w-]*)=[^\s"']*""")
 
 
 def member_blocks(evidence: ClusterEvidence) -> tuple[MemberBlock, ...]:
-    """Return a block for each member that does not work, or whose probe or manager fails.
+    """Return a block for each member that does not work, keeps logging a warning, or whose probe
+    or manager fails.
 
     A member that was stopped with `member stop` has none.
     """
     blocks = with_pod_blocks(blocks_of_hosts(evidence), evidence)
-    blocks += evidence.first_starts
+    blocks = with_warnings([*blocks, *evidence.first_starts], evidence)
     stopped = dict(evidence.stops)
     shown = (each for each in blocks if each.member not in stopped and not each.is_empty)
-    return (*shown, *evidence.lookalikes)
+    return (*(with_answered_data(each, evidence) for each in shown), *evidence.lookalikes)
+
+
+def with_warnings(blocks: list[MemberBlock], evidence: ClusterEvidence) -> list[MemberBlock]:
+    """Add the members that work and keep logging a warning, or complete their blocks."""
+    warning = {redacted(log.member): log.block for log in evidence.logs if log.block}
+    completed = []
+    for block in blocks:
+        warned = warning.pop(block.member, None)
+        if warned and not block.log.latest:
+            process, changes = block.process or warned.process, block.changes or warned.changes
+            block = replace(block, log=warned.log, process=process, changes=changes)
+        completed.append(block)
+    return [*completed, *(replace(block, member=name) for name, block in warning.items())]
+
+
+def with_answered_data(block: MemberBlock, evidence: ClusterEvidence) -> MemberBlock:
+    """Add what a member says of its data, if its files were not read."""
+    member = next((each for each in evidence.members if each.name == block.member), None)
+    if block.data or member is None or member.is_foreign or not isinstance(member.status, Known):
+        return block
+    status = member.status.value
+    entries = member.listed.value if isinstance(member.listed, Known) else ()
+    cluster_id, names = as_hex(status.header.cluster_id), names_in(entries)
+    data = DataOutline(cluster_id, names, status.raft_index, status.raft_applied_index)
+    return replace(block, data=data)
+
+
+def stored_data(seen: StartEvidence) -> DataOutline | None:
+    """Return what the files of a member say of its data, if it has any that could be read."""
+    data = seen.data.value if isinstance(seen.data, Known) else DataReport()
+    if not (data.cluster_id or data.stored or data.logged or data.applied):
+        return None
+    return DataOutline(data.cluster_id, names_in(data.stored), data.logged, data.applied)
+
+
+def names_in(entries: Iterable[MemberEntry]) -> tuple[str, ...]:
+    """Name the members of a list. One that has never started has only its ID."""
+    return tuple(sorted(redacted(each.name) or as_hex(each.id) for each in entries))
 
 
 def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
@@ -75,6 +117,7 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
                 options=options_behind(block, installed) if not differences else (),
                 differences=differences,
                 settings=settings_of(installed),
+                data=stored_data(seen),
             )
         elif block.probes or (block.manager and not block.manager.runs):
             yield MemberBlock(

@@ -1,10 +1,16 @@
 """What the logs of the members say about the last hour."""
 
+from __future__ import annotations
+
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from etcdpilot.model.advice import Advice
+
+if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from etcdpilot.model.reports.member_blocks import MemberBlock
 
 
 class LogEvent(Struct, frozen=True):
@@ -37,3 +43,4 @@ class RecentLog(Struct, frozen=True):
     member: str
     events: tuple[LogEvent, ...] = ()
     gap: Advice = ""  # what was not read, and why
+    block: MemberBlock | None = None  # if the member works, and keeps logging a warning

@@ -1,4 +1,4 @@
-"""The block of evidence about a member that does not work: what an expert would look at.
+"""The block of evidence about a member that fails or keeps warning: what an expert would look at.
 
 It does not depend on any rule. Its texts have passed `model/redaction.py`, and its times are by the
 clock of this machine.
@@ -18,7 +18,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, plural, time_text
 
 BRIEF = 250  # characters of a line on the screen
-MOST_CHANGES, MOST_DIFFERENCES = 3, 4  # on the screen
+MOST_REMARKS, MOST_DIFFERENCES = 3, 4  # on the screen
 SILENT = "not answering"  # the state of a manager that may run or not
 VARYING = re.compile(r"\b[a-f]*\d\w*")  # numbers, IDs and addresses
 
@@ -29,6 +29,7 @@ class QuotedLine(Struct, frozen=True):
     text: str
     at: datetime | None = None
     is_warning: bool = False  # and no error, nor a line of a script
+    count: int = 1  # of the lines that it stands for, of which it is the last
 
     @property
     def gist(self) -> str:
@@ -41,7 +42,7 @@ class LogExcerpt(Struct, frozen=True):
 
     first: tuple[QuotedLine, ...] = ()  # empty if the latest ones say the same
     latest: tuple[QuotedLine, ...] = ()
-    longer: tuple[QuotedLine, ...] = ()  # the end of the log
+    longer: tuple[QuotedLine, ...] = ()  # the end of the log, at least its last run, folded
     failing_since: datetime | None = None
     served_at: datetime | None = None  # when a run last began to serve
 
@@ -88,11 +89,20 @@ class ChangedPart(StrEnum):
 
 
 class RecentChange(Struct, frozen=True):
-    """Describes something that has changed shortly before the first failure, or since."""
+    """Describes the last change of something that a start depends on."""
 
     kind: ChangedPart
     name: str = ""
     at: datetime | None = None
+
+
+class DataOutline(Struct, frozen=True):
+    """Holds whose data a member has, and how far it goes. What is unknown is empty, or 0."""
+
+    cluster_id: str
+    members: tuple[str, ...]
+    last_index: int  # of its raft log
+    applied_index: int  # of its database
 
 
 class UnlikeSetting(Struct, frozen=True):
@@ -121,6 +131,7 @@ class MemberBlock(Struct, frozen=True):
     settings: tuple[str, ...] = ()  # outside of etcd: in the files of k3s or RKE2, or of a Service
     command: tuple[str, ...] = ()
     is_member: bool = True  # False: a unit or container that only looks like etcd
+    data: DataOutline | None = None
 
     @property
     def is_empty(self) -> bool:
@@ -136,7 +147,8 @@ class MemberBlock(Struct, frozen=True):
         )
         lines = (*self.log.first, *self.log.latest, *(each.output for each in self.probes))
         gists = frozenset(each.gist for each in lines)
-        return manager, gists, self.differences, self.is_member
+        cluster = self.data and (self.data.cluster_id, self.data.members)
+        return manager, gists, self.differences, self.is_member, cluster
 
 
 class Row(NamedTuple):
@@ -185,11 +197,11 @@ def rows_of(block: MemberBlock, now: datetime | None, *, details: bool = False) 
     if block.options:
         rows.append(Row("Options", words.some(block.options, MOST_DIFFERENCES)))
     if block.files:
-        rows.append(Row("Host", words.some(block.files, MOST_CHANGES)))
+        rows.append(Row("Host", words.some(block.files, MOST_REMARKS)))
+    if block.data:
+        rows.append(Row("Data", words.data(block.data)))
     if block.changes:
-        rows.append(
-            Row("Changed", words.some(list(map(words.change, block.changes)), MOST_CHANGES))
-        )
+        rows.append(Row("Changed", words.changes(block.changes)))
     if block.differences:
         differences = list(map(difference_text, block.differences))
         rows.append(Row("Differs", words.some(differences, MOST_DIFFERENCES)))
@@ -240,7 +252,8 @@ class BlockWording(Struct, frozen=True):
         for number, line in enumerate(lines):
             ages_after = [self.when(each.at) for each in lines[number + 1 : number + 2]]
             text = self.brief(line.text) if ages_after == [self.when(line.at)] else self.line(line)
-            yield Row("" if number else label, text)
+            repeats = f" [{line.count} times]" if line.count > 1 else ""
+            yield Row("" if number else label, text + repeats)
 
     def some(self, items: Sequence[str], most: int) -> str:
         """Join the first items, and count the rest."""
@@ -265,6 +278,27 @@ class BlockWording(Struct, frozen=True):
         if manager.restarts:
             text += f", {plural(manager.restarts, 'restart')}"
         return f"{text}. It says: {self.line(manager.error)}" if manager.error else text
+
+    def data(self, data: DataOutline) -> str:
+        """Word the data. A database is often a little behind its log, and must never be ahead."""
+        parts = [f"cluster {data.cluster_id or 'unknown'}"]
+        if data.members:
+            names = f" ({', '.join(data.members)})" if self.details else ""
+            parts.append(plural(len(data.members), "member") + names)
+        if data.last_index:
+            parts.append(f"last index {data.last_index}")
+        if data.applied_index > data.last_index or (self.details and data.applied_index):
+            parts.append(f"applied {data.applied_index}")
+        return ", ".join(parts)
+
+    def changes(self, changes: Sequence[RecentChange]) -> str:
+        """Word the newest changed file, and what is newer still. `details` adds the older ones."""
+        texts = []
+        for change in changes:
+            texts.append(self.brief(self.change(change)))
+            if change.kind is ChangedPart.FILE and not self.details:
+                break
+        return "; ".join(texts)
 
     def change(self, change: RecentChange) -> str:
         """Word one change with its age."""

@@ -35,6 +35,7 @@ from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.observing.starts.units import journal_report, unit_report
 
 if TYPE_CHECKING:
+    from etcdpilot.model.reports.member_blocks import MemberBlock
     from etcdpilot.observing.starts.data_damage import ReadPiece
 
 PROBE_SECONDS = 15.0  # for the log, and for the process and the list of files
@@ -139,6 +140,19 @@ async def examine_once(
         said.update({} if isinstance(logged, Unknown) else logged)
         found = replace(found, block=block_of(said, found))
     return await with_data_read(run, found, said, earlier) if with_data else found
+
+
+async def block_of_host(run: RunScript, location: MemberLocation) -> MemberBlock | None:
+    """Read the state and the changed files of a member that works. None if its host fails."""
+    from etcdpilot.observing.starts.manager_views import block_of
+
+    said = await answers_of(run, EXAMINE, location)
+    if isinstance(said, Unknown):
+        return None
+    try:
+        return block_of(said, evidence_in(said, IN_USE, location))
+    except ValueError:
+        return None
 
 
 async def with_data_read(

@@ -4,9 +4,12 @@ No line has to be known for that. The catalogue only helps to leave out harmless
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from copy import replace
 from datetime import UTC, datetime, timedelta
 from enum import IntEnum
+from itertools import pairwise
 from typing import NamedTuple
 
 from etcdpilot.catalog.entry import MessageKind
@@ -28,7 +31,11 @@ from etcdpilot.observing.starts.log_endings import (
     STOPS,
 )
 
-MOST_LATEST, MOST_FIRST, MOST_LONGER = 4, 2, 30
+MOST_LATEST, MOST_FIRST = 4, 2
+TAIL_END, TAIL_START = 30, 90  # lines of the log's end, and of the start of its last run
+ALIKE = 5  # lines that differ only in numbers may be a list, such as that of the members
+REPEATED, LASTING = 3, timedelta(seconds=4)  # lines of a warning, and from the first to the last
+PAUSE = timedelta(seconds=7)  # beyond the longest gap between its lines, after which it has ended
 NEAR = timedelta(minutes=5)  # before the end of a run
 # systemd says these of every run. The state of the unit shows what they add.
 ROUTINE = re.compile(
@@ -101,10 +108,66 @@ def excerpt_of(log: Iterable[TimedText]) -> LogExcerpt:
     return LogExcerpt(
         tuple(line.quoted for line in first if line.gist not in said),
         tuple(line.quoted for line in latest),
-        tuple(line.quoted for line in written[-MOST_LONGER:]),
+        tail_of(lines),
         failing_since=failures[0][-1].at if failures else None,
         served_at=lines[serves[-1]].at if serves else None,
     )
+
+
+def tail_of(lines: Sequence[WeighedLine]) -> tuple[QuotedLine, ...]:
+    """Return the start of the last run and the end of the log, folded, with lines of all levels."""
+    tail: list[tuple[WeighedLine, int]] = []
+    for run in reversed(runs_in(lines)):
+        own = folded([line for line in run if not is_frame(line.raw)])
+        tail = [*own, *tail][-TAIL_END:] if tail else own
+        if len(tail) >= TAIL_END:
+            break
+    quoted = [replace(line.quoted, count=count) for line, count in tail]
+    if between := quoted[TAIL_START:-TAIL_END]:
+        quoted[TAIL_START:-TAIL_END] = [QuotedLine(f"… {len(between)} more lines …")]
+    return tuple(quoted)
+
+
+def by_gist(lines: Iterable[WeighedLine]) -> dict[str, list[WeighedLine]]:
+    """Group the lines with their repetitions."""
+    groups = defaultdict(list)
+    for line in lines:
+        groups[line.gist].append(line)
+    return groups
+
+
+def folded(run: Sequence[WeighedLine]) -> list[tuple[WeighedLine, int]]:
+    """Keep only the last of many alike lines, with their number. Others may stand between them."""
+    groups, kept = by_gist(run), []
+    for line in run:
+        alike = groups[line.gist]
+        if len(alike) <= ALIKE:
+            kept.append((line, 1))
+        elif line is alike[-1]:
+            kept.append((line, len(alike)))
+    return kept
+
+
+def warnings_of(log: Iterable[TimedText], now: datetime) -> LogExcerpt | None:
+    """Return the warnings that a member which serves keeps logging `now`, if there are any."""
+    lines = weighed_lines(log)
+    serves = [number for number, line in enumerate(lines) if SERVES.search(line.raw)]
+    since_serving = lines[serves[-1] + 1 :] if serves else lines
+    groups = by_gist(line for line in since_serving if line.weight >= Weight.WARNING).values()
+    present = [x[-1] for x in groups if goes_on(x, now) and not is_harmless(x[-1])]
+    if not present:
+        return None
+    latest = tuple(line.quoted for line in heaviest(present, MOST_FIRST))
+    return LogExcerpt(latest=latest, longer=tail_of(lines))
+
+
+def goes_on(alike: Sequence[WeighedLine], now: datetime) -> bool:
+    """Tell whether a line is repeated, not only in one burst, and the next one is still due."""
+    times = [line.at for line in alike if line.at]
+    if len(times) < REPEATED or times[-1] - times[0] < LASTING:
+        return False
+    longest_gap = max(later - earlier for earlier, later in pairwise(times))
+    return now - times[-1] <= longest_gap + PAUSE
 
 
 def recent_crashes(lines: Sequence[WeighedLine]) -> list[list[WeighedLine]]:

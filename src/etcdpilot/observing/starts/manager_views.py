@@ -93,13 +93,13 @@ def block_of(said: Answers, seen: StartEvidence) -> MemberBlock:
     if has_file and manager is None and (error := last_error(journal)):
         error = replace(error, at=error.at and error.at - clock.ahead)
         manager = ManagerReport("systemd", runs=True, error=error)
-    process = process_in(said, seen, container, clock)
+    changes = last_changes(said, seen, container, clock)
     return MemberBlock(
         seen.location.name,
-        process,
+        process_in(said, seen, container, clock),
         manager,
         log=log,
-        changes=recent_changes(candidates(said, seen, container, clock), log, process),
+        changes=tuple(sorted(changes, key=lambda each: each.at or clock.now, reverse=True)),
         command=redacted_command(command_in(said, seen, container, (*journal, *in_files))),
     )
 
@@ -211,7 +211,7 @@ def manager_in(said: Answers, seen: StartEvidence, clock: HostClock) -> ManagerR
     return ManagerReport(name, runs=True, error=error) if error else None
 
 
-def candidates(
+def last_changes(
     said: Answers, seen: StartEvidence, container: Inspected, clock: HostClock
 ) -> Iterator[RecentChange]:
     """Yield the last change of everything that a start depends on, apart from the data."""
@@ -224,18 +224,6 @@ def candidates(
         if stat.S_ISREG(file.mode):
             kind = ChangedPart.BINARY if file.mode & stat.S_IXUSR else ChangedPart.FILE
             yield RecentChange(kind, redacted(file.path), clock.at(file.changed))
-
-
-def recent_changes(
-    changes: Iterator[RecentChange], log: LogExcerpt, process: ProcessReport | None
-) -> tuple[RecentChange, ...]:
-    """Keep what is newer than the last start that worked, or else shortly before the failure."""
-    failed_at = log.failing_since or (process.since if process else None)
-    since = log.served_at or (failed_at and failed_at - SHORTLY)
-    if since is None:
-        return ()
-    recent = [(each.at, each) for each in changes if each.at and each.at > since]
-    return tuple(change for _, change in sorted(recent, key=lambda each: each[0], reverse=True))
 
 
 def command_in(

@@ -1,7 +1,7 @@
-"""Passes the last hour of a member's log through the code of `explain`."""
+"""Reads the last hour of a member's log: its events as `explain` sees them, and its warnings."""
 
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 
 from etcdpilot.catalog.entry import MessageKind
@@ -12,9 +12,13 @@ from etcdpilot.hosts.scripts.uninstall import END_OF_LOG
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.model.reports.log_events import LogEvent
+from etcdpilot.model.reports.member_blocks import LogExcerpt
+from etcdpilot.observing.starts.log_excerpts import TimedText, warnings_of
 
 KILLED = ("status=9/KILL", "Failed with result 'signal'.")
 HOUR = timedelta(hours=1)
+JUST_NOW = timedelta(minutes=2)
+MOST_WEIGHED = 1000  # lines
 QUIET = timedelta(seconds=45)  # etcd repeats a lasting complaint at least every 30 seconds
 RETRY = timedelta(seconds=12)  # a peer is probed every 5 seconds, and Patroni retries after 10
 
@@ -59,6 +63,21 @@ def events_in(
     return tuple(events)
 
 
+def present_warnings(
+    lines: Sequence[str], now: datetime, ahead: timedelta, gone: Collection[str]
+) -> LogExcerpt | None:
+    """Return the warnings that a member keeps logging, whether the catalogue knows them or not.
+
+    `gone` has the IDs of the members that are down. All their peers keep saying so.
+    """
+    timed: list[TimedText] = []
+    for line in last_hour(lines[-MOST_WEIGHED:], now + ahead, JUST_NOW):
+        if not any(member_id in line for member_id in gone):
+            at = last_time([line], now)
+            timed.append((unwrap(line).text, at and at - ahead))
+    return warnings_of(timed, now)
+
+
 def without_own_kills(lines: Sequence[str]) -> list[str]:
     """Leave out what systemd says directly after etcdpilot has announced a kill."""
     return [
@@ -68,7 +87,7 @@ def without_own_kills(lines: Sequence[str]) -> list[str]:
     ]
 
 
-def last_hour(lines: Sequence[str], now: datetime) -> Sequence[str]:
+def last_hour(lines: Sequence[str], now: datetime, span: timedelta = HOUR) -> Sequence[str]:
     """Cut off older lines, and those of an earlier member that had the same unit.
 
     A line without a time goes with the one before it.
@@ -76,7 +95,7 @@ def last_hour(lines: Sequence[str], now: datetime) -> Sequence[str]:
 
     def is_recent(number: int) -> bool:
         time = last_time(lines[: number + 1], now)
-        return time is not None and time > now - HOUR
+        return time is not None and time > now - span
 
     first_recent = bisect_left(range(len(lines)), True, key=is_recent)
     ends = [number for number, line in enumerate(lines, 1) if line.endswith(END_OF_LOG)]

@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from copy import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.catalog.lookup import recognise
+from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.members.log_events import is_notable, is_present_error
+from etcdpilot.diagnosing.members.membership import GONE
 from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.etcd.transport.probe_deadlines import scaled
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.log_events import LogEvent, RecentLog
-from etcdpilot.observing.starts.recent_logs import events_in, last_hour
+from etcdpilot.model.reports.member_blocks import MemberBlock
+from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
+from etcdpilot.workflows.change.failed_starts import locate_member, members_with_shell, works
 
 if TYPE_CHECKING:
+    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
+    from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 FEW_LINES, MANY_LINES = 1000, 30_000
@@ -33,54 +41,78 @@ async def read_recent_logs(
     """Read the last hour of all members' logs at the same time, and return the events in each.
 
     Without `context`, these are the installed members of an external cluster. With it, they are
-    those whose host has answered and has their service.
+    those whose host has answered and has their service. A member that works, and keeps logging a
+    warning, also gets a block of evidence.
     """
+    sources: list[tuple[LogReader, MemberLocation, RunScript | None]] = []
+    run: RunScript | None
     if context is None:
         from etcdpilot.workflows.doctor.logs import log_of_installed
 
-        readers = [(member.name, log_of_installed(member)) for member in evidence.installed]
+        with_shell = members_with_shell(evidence)
+        for member in evidence.installed:
+            run = member.machine.run if any(member is each for each in with_shell) else None
+            sources.append((log_of_installed(member), locate_member(member), run))
     else:
         from etcdpilot.drivers.registry import driver_of
 
         hosts = known_values((host.name, host.observed) for host in evidence.hosts)
-        names = (name for name, host in hosts.items() if host.service.fragment)
-        readers = [(name, driver_of(context.wanted, name, context.hosts).log()) for name in names]
+        for name in (name for name, host in hosts.items() if host.service.fragment):
+            driver = driver_of(context.wanted, name, context.hosts)
+            run = driver.run_script if context.wanted.abilities.has_shell else None
+            sources.append((driver.log(), driver.member_location(), run))
     clocks = known_values((member.name, member.clock) for member in evidence.members)
+    gone = [
+        as_hex(member.entry.id)
+        for member in evidence.members
+        if member.entry and standing(member, evidence) in GONE
+    ]
 
-    async def read(name: str, log: LogReader) -> RecentLog:
-        clock = clocks.get(name, 0)
-        recent = await read_recent(name, log, clock, deep=deep)
-        return await with_repetitions_confirmed(recent, log, clock, evidence)
+    async def read(log: LogReader, location: MemberLocation, run: RunScript | None) -> RecentLog:
+        clock = clocks.get(location.name, 0)
+        recent = await read_recent(location.name, log, clock, deep=deep, gone=gone)
+        recent = await with_repetitions_confirmed(recent, log, clock, evidence)
+        if recent.block is None or not works(location, evidence):
+            return replace(recent, block=None)  # the others are examined anyway
+        from etcdpilot.observing.starts.failed_starts import block_of_host
 
-    reading = asyncio.gather(*(read(name, log) for name, log in readers))
+        of_host = await block_of_host(run, location) if run else None
+        return replace(recent, block=replace(of_host or recent.block, log=recent.block.log))
+
+    reading = asyncio.gather(*(read(*source) for source in sources))
     await asyncio.sleep(0.001)  # the reads begin, and take about as long as loading the catalogue
     recognise("")
     return tuple(await reading)
 
 
-async def read_recent(member: str, log: LogReader, clock: float, *, deep: bool) -> RecentLog:
+async def read_recent(
+    member: str, log: LogReader, clock: float, *, deep: bool, gone: Collection[str] = ()
+) -> RecentLog:
     """Return the events of the last hour in one member's log, and why a part was not read.
 
     A busy member logs a great deal, so more than its last lines are read only if these show a
-    fault, or with `deep`. `clock`: the seconds that its host is ahead.
+    fault, or with `deep`. `clock`: the seconds that its host is ahead. Warnings about the
+    member IDs in `gone` give it no block.
     """
     ahead = timedelta(seconds=int(clock))
-    events: tuple[LogEvent, ...] = ()
+    recent = RecentLog(member)
     for most in (FEW_LINES, MANY_LINES):
         try:
             text = await asyncio.wait_for(log.recent(most), scaled(SECONDS * (10 if deep else 1)))
         except EtcdpilotError as error:
-            return RecentLog(member, events, error.what.removesuffix("."))
+            return replace(recent, gap=error.what.removesuffix("."))
         except TimeoutError:
-            return RecentLog(member, events, "reading took too long; " + Command("doctor --deep"))
+            return replace(recent, gap="reading took too long; " + Command("doctor --deep"))
         lines, now = text.removesuffix("\n").split("\n"), datetime.now(UTC)
-        events = events_in(member, lines, now, ahead)
+        warnings = present_warnings(lines, now, ahead, gone)
+        block = MemberBlock(member, log=warnings) if warnings else None
+        recent = RecentLog(member, events_in(member, lines, now, ahead), block=block)
         if len(last_hour(lines, now + ahead)) < most:
-            return RecentLog(member, events)
-        if not (deep or any(map(is_notable, events))):
+            return recent
+        if not (deep or any(map(is_notable, recent.events))):
             break
     gap = f"only the last {most} lines were read"
-    return RecentLog(member, events, gap if deep else f"{gap}; " + Command("doctor --deep"))
+    return replace(recent, gap=gap if deep else f"{gap}; " + Command("doctor --deep"))
 
 
 async def with_repetitions_confirmed(

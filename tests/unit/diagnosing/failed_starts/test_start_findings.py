@@ -79,7 +79,7 @@ def test_a_warning_before_an_unknown_panic_is_not_taken_for_its_cause() -> None:
     warning = '{"level":"warn","msg":"rejected connection","error":"permission denied"}'
     first, *_ = diagnose(one_down(seen(2, warning, "panic: new\x1b[2J", *STACK)))
     assert (first.rule, first.why) == ("CLU-038", "Its log says: panic: new?[2J")
-    assert commands(first) == ["journalctl -u etcd -n 50"]
+    assert "Read the whole log of m2" in str(first.remedy)
 
 
 def test_an_unknown_panic_inside_bbolt_is_damage_only_if_the_files_show_it() -> None:

@@ -5,6 +5,7 @@ from copy import replace
 from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks, options_behind
+from etcdpilot.model.reports.log_events import RecentLog
 from etcdpilot.model.reports.member_blocks import (
     LogExcerpt,
     MemberBlock,
@@ -13,9 +14,10 @@ from etcdpilot.model.reports.member_blocks import (
     UnlikeSetting,
     rows_of,
 )
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.unit.diagnosing.sound_members import member
-from tests.unit.doctor_evidence import NOW, cluster_evidence
+from tests.unit.doctor_evidence import NOW, cluster_evidence, entry
 from tests.unit.pod_evidence import failing, in_pods, pod, reported, waiting
 from tests.unit.start_evidence import LINES, all_down, one_down, seen
 
@@ -102,3 +104,32 @@ def test_a_long_line_is_never_cut_inside_a_path():
         text = f"{'so ' * (before // 3)}/var/lib/rancher/rke2/server/cred/passwd {'is newer ' * 40}"
         (row,) = rows_of(MemberBlock("m2", log=LogExcerpt(latest=(QuotedLine(text),))), NOW)
         assert "/rke2/server/cred/passwd" in row.text and len(row.text) < len(text)
+
+
+def test_a_block_says_whose_data_the_member_has_and_how_far_it_goes():
+    data = {"stored": (entry(1), entry(2)), "logged": 7, "applied": 9000}
+    (block,) = member_blocks(one_down(seen(2, data=data)))
+    assert dict(rows_of(block, NOW))["Data"] == "cluster c1, 2 members, last index 7, applied 9000"
+    assert "2 members (m1, m2)" in dict(rows_of(block, NOW, details=True))["Data"]
+
+
+def test_members_with_the_same_lines_and_the_data_of_different_clusters_appear_apart():
+    other = replace(failed(3), data=seen(3, data={"cluster_id": "c2"}).data)
+    said = screen(all_down(failed(1), failed(2), other))
+    assert "Evidence of m1, and likewise m2:" in said and "cluster c2" in said
+
+
+def test_a_member_that_works_and_keeps_warning_has_a_block():
+    warned = MemberBlock("m2", log=LogExcerpt(latest=(QuotedLine("the moon is full", NOW, True),)))
+    evidence = cluster_evidence(logs=(RecentLog("m2", block=warned),))
+    block = screen(evidence).partition("Evidence of m2:")[2]
+    assert "the moon is full" in block and "cluster c1, " in block and "last index 9000" in block
+
+
+def test_an_unknown_cause_gets_the_command_for_the_whole_log_and_no_guess(tmp_path):
+    installed = member(tmp_path, 2)
+    start = replace(failed(2), location=locate_member(installed), runs=True)
+    for evidence in (all_down(start), one_down(replace(start, runs=False))):
+        said = screen(replace(evidence, installed=(installed,)))
+        assert said.count("etcdpilot logs m2 --last 100000") == 1
+        assert "Check the endpoints" not in said

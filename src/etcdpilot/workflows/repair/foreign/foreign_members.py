@@ -12,14 +12,16 @@ from functools import partial
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
 from etcdpilot.diagnosing.faults.matched_members import MatchedMember, matched_members
+from etcdpilot.diagnosing.summary.effects import is_cause_unknown
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.data_directory.member_data import MemberData
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import (
     CERTIFICATE_NOT_LOADED,
     NO_LEADER,
     NO_LOGIN,
+    NO_MEMBER_ANSWERS,
     NO_QUORUM,
     STUCK_LEARNER,
     TLS_PREFIX,
@@ -379,7 +381,9 @@ class ForeignMembers:
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
         could_repair = diagnosis.evidence.manager.allows_repair and fault.denies is None
         access = MORE_ACCESS if lacks_hosts and could_repair else None
-        follow = f"Follow the finding {fault.rule} of {fault.subject}."
+        follow: Advice = f"Follow the finding {fault.rule} of {fault.subject}."
+        if is_cause_unknown(diagnosis.findings) and fault.rule in (NO_MEMBER_ANSWERS, NO_LEADER):
+            follow = fault.remedy  # it names no cause that could be looked up
         if fault == GOING_BACK:
             follow = "Going back must stop and start all members, and their data must survive that."
         files = ", ".join(f"{leaf.path('cert-file')} of {leaf.member.name}" for leaf in self.leaves)

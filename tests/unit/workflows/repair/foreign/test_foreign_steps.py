@@ -21,6 +21,7 @@ from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.planning.repair.table import correcting
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.foreign import foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
@@ -397,3 +398,14 @@ async def test_other_advice_changes_no_decision(evidence, advice):
     findings = diagnosis_of(replace(evidence, installed=three())).findings
     expected = await decision(findings)
     assert expected and await decision([each.reworded(advice) for each in findings]) == expected
+
+
+async def test_members_that_run_and_never_serve_lead_to_the_whole_log():
+    members = three()
+    starts = (
+        seen(number, runs=True, location=locate_member(each))
+        for number, each in enumerate(members, 1)
+    )
+    step = await step_for(all_down(*starts, installed=members))
+    assert step.remedy.commands[0] == Command("logs m1 --last 100000")
+    assert "Follow the finding" not in str(step.remedy)
