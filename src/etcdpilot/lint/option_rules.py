@@ -113,7 +113,7 @@ def missing_equals(setting: Setting, meant: Setting, *, is_alone: bool) -> LintF
         "etcd does not start with an option that it does not have.",
         f"Write --{meant.option}={meant.value}.",
         edits=(Edit(place, f"{meant.option}="),) if place.text == name else (),
-        correction=Correction.FLAG_PUNCTUATION if is_alone else None,
+        correction=Correction.MISSING_EQUALS if is_alone else None,
     )
 
 

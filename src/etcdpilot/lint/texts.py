@@ -158,6 +158,7 @@ class Correction(Enum):
     fails and can mean only one thing. Tests start a real etcd on each kind."""
 
     FLAG_PUNCTUATION = auto()
+    MISSING_EQUALS = auto()
     FORMER_NAME_BESIDE_NEW = auto()
     REMOVED_DEFAULT = auto()
     RENAMED_FLAG = auto()

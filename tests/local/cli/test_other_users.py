@@ -230,7 +230,7 @@ def test_the_cache_of_cluster_files_is_not_used_if_others_can_change_it(
 ) -> None:
     folder.run("status", "-o", "json", code=1)
     (kept,) = (folder.path / "cache" / "etcdpilot" / "loaded").iterdir()
-    kept.write_text(kept.read_text().replace("etcd-0", "poison"))
+    kept.write_bytes(kept.read_bytes().replace(b"etcd-0", b"poison"))
     assert "poison" in folder.run("status", "-o", "json", code=1).out  # so the cache is used
     kept.chmod(0o666)
     assert "poison" not in folder.run("status", "-o", "json", code=1).out

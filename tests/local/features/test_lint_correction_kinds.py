@@ -32,6 +32,7 @@ TLS = "--peer-cert-file=server.pem --peer-key-file=server-key.pem"
 # Whether etcd starts before the correction, and what is added to sound files.
 CASES = {
     Correction.FLAG_PUNCTUATION: (False, {"unit": "--snapshot_count=5000"}),
+    Correction.MISSING_EQUALS: (False, {"unit": "--snapshot-count5000"}),
     Correction.FORMER_NAME_BESIDE_NEW: (
         True,
         {"unit": TLS, "variables": "ETCD_PEER_CA_FILE=ca.pem\nETCD_PEER_TRUSTED_CA_FILE=ca.pem"},
