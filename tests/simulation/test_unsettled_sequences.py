@@ -30,6 +30,9 @@ SEQUENCES = {
         (Action("lose"), A_YEAR_LATER, Action("delete claim", 2), Action("draft members")),
         hosts_return=False,
     ),
+    "a recovery at new addresses leaves the deletion of a member pending": Sequence(
+        Variant(), (Action("disaster", 13), Action("draft members", 45), Action("recover data"))
+    ),
 }
 
 

@@ -59,7 +59,9 @@ class RestoreEdits:
         is_elsewhere = {x.host for x in written.members}.isdisjoint(x.host for x in applied.members)
         if applied.names <= set(self.lost) or (is_elsewhere and applied.abilities.needs_host):
             keys = OF_SITE if applied.abilities.needs_host else r"members\b"
-            return [edit for edit in pending.matching(keys) if not is_tunable(edit.key)]
+            waiting = await self.deletions_that_wait(pending)
+            edits = [edit for edit in pending.matching(keys) if not is_tunable(edit.key)]
+            return [edit for edit in edits if edit not in waiting]
         if applied.abilities.provisions_volumes:
             return pending.matching(OF_NODES) if self.lost else []
         moved = [each.name for each in applied.members if has_other_place(each, written)]
@@ -74,6 +76,17 @@ class RestoreEdits:
             if newcomers and name not in written.names:
                 edits += pending.of_entry(newcomers.pop(0))
         return edits
+
+    async def deletions_that_wait(self, pending: PendingEdits) -> list[SettingChange]:
+        """List the deletions of members whose hosts answer, while a recovery moves all others.
+
+        The file then names none of the applied hosts, but it describes no other site.
+        """
+        if pending.command == "restore" or pending.added:
+            return []
+        deleted = set(pending.applied.names - pending.written.names).difference(self.lost)
+        answering = deleted - await without_place(pending, deleted)
+        return [edit for name in sorted(answering) for edit in pending.of_entry(name)]
 
 
 def has_other_place(member: MemberSpec, written: ClusterSpec) -> bool:
