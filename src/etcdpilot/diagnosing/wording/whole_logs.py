@@ -3,7 +3,7 @@
 from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.starts import MemberLocation
+lazy from etcdpilot.model.reports.starts import MemberLocation
 
 
 def log_command(member: str | MemberLocation, evidence: ClusterEvidence) -> Command | None:
