@@ -6,6 +6,8 @@ httpx2 would make `doctor` a sixth slower, and members need no proxy, redirect o
 
 from __future__ import annotations
 
+__lazy_modules__ = ["h11"]
+
 import asyncio
 import re
 import ssl
@@ -13,8 +15,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
 from weakref import WeakKeyDictionary
 
+import h11
 from msgspec import Struct
-lazy import h11
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.transport import dialer

@@ -4,10 +4,12 @@ It accepts untidy PEM (`pem_text.py`), DER, and certificates and a key in one fi
 as OpenSSL writes it. cryptography is loaded only for DER, and to sort a chain.
 """
 
+__lazy_modules__ = ["cryptography", "cryptography.hazmat"]
+
 from contextlib import suppress
 
-lazy from cryptography import x509
-lazy from cryptography.hazmat import asn1
+from cryptography import x509
+from cryptography.hazmat import asn1
 
 from etcdpilot.libs.pem_text import (
     CERTIFICATE,

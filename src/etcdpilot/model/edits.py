@@ -6,6 +6,8 @@
 An edit is a guess unless evidence determines it. Only a person may accept a guess.
 """
 
+__lazy_modules__ = ["etcdpilot.model.shell_traces"]
+
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
@@ -14,7 +16,7 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import INDENT, Act, Command, Remedy
 from etcdpilot.model.json_values import Tagged
-lazy from etcdpilot.model.shell_traces import without_inputs
+from etcdpilot.model.shell_traces import without_inputs
 
 # Any variable of another program may be a secret, if it shares a line with an option of etcd.
 VARIABLE = re.compile(

@@ -1,5 +1,7 @@
 """Reports members with different data, alarms, and databases that are full or fragmented."""
 
+__lazy_modules__ = ["etcdpilot.diagnosing.wording.option_edits"]
+
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
@@ -12,6 +14,7 @@ from etcdpilot.diagnosing.cluster_state import (
     replacement_advice,
     statuses_of,
 )
+from etcdpilot.diagnosing.wording.option_edits import with_places
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
@@ -25,7 +28,6 @@ from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import plural, size
-lazy from etcdpilot.diagnosing.wording.option_edits import with_places
 
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:

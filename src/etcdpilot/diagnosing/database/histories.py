@@ -1,5 +1,7 @@
 """Reports members with separate histories, and the steps to keep each. Only the user can choose."""
 
+__lazy_modules__ = ["etcdpilot.model.spec.embedded_etcd"]
+
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from copy import replace
@@ -42,8 +44,8 @@ from etcdpilot.model.reports.histories import (
     worth_offering,
 )
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.managers import setting_aside
-lazy from etcdpilot.model.spec.embedded_etcd import Embedded
 
 # These findings take the members for one cluster.
 MISLED = frozenset(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.model.reports.starts", "etcdpilot.model.state.installed"]
+
 import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
@@ -11,9 +13,9 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
-lazy from etcdpilot.model.reports.starts import MemberLocation
-lazy from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
+from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
     from etcdpilot.lint.member_files import Changes

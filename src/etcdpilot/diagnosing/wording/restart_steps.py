@@ -1,13 +1,15 @@
 """Words how members get to run with edited files, in the commands of whatever manages them."""
 
+__lazy_modules__ = ["etcdpilot.model.spec.containers", "etcdpilot.model.state.installed"]
+
 from collections.abc import Iterable, Sequence
 
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import FileEdit, MemberEdit
 from etcdpilot.model.facts import Fix
+from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import Manager
-lazy from etcdpilot.model.spec.containers import Engine
-lazy from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.installed import InstalledMember
 
 
 def rolling_change(members: Sequence[InstalledMember], change: Fix) -> Fix:

@@ -1,9 +1,11 @@
 """Words the advice for a fault whose cause is unknown: the command that prints the whole log."""
 
+__lazy_modules__ = ["etcdpilot.model.reports.starts"]
+
 from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.evidence import ClusterEvidence
-lazy from etcdpilot.model.reports.starts import MemberLocation
+from etcdpilot.model.reports.starts import MemberLocation
 
 
 def log_command(member: str | MemberLocation, evidence: ClusterEvidence) -> Command | None:

@@ -7,6 +7,8 @@ from the variables in `files.environment.NETWORK_SETTINGS`.
 All errors are OSError, or ValueError for a malformed URL. None repeats a URL: it may be a secret.
 """
 
+__lazy_modules__ = ["httpx2"]
+
 import os
 import ssl
 from collections.abc import Callable, Iterator, Mapping
@@ -14,7 +16,7 @@ from contextlib import contextmanager, suppress
 from typing import Self
 from urllib.parse import urljoin, urlsplit
 
-lazy import httpx2
+import httpx2
 
 from etcdpilot import __version__
 from etcdpilot.etcd.transport.authorities import PLACES

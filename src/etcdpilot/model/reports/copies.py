@@ -5,6 +5,8 @@ Every command that starts, fills or gives up a copy, or builds a cluster from on
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.model.reports.starts"]
+
 from collections.abc import Iterable, Mapping, Sequence
 from copy import replace
 from datetime import datetime
@@ -19,8 +21,8 @@ from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.kept_copies import NOT_KEPT, KeptPlace
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
+from etcdpilot.model.reports.starts import DataReport, MemberLocation
 from etcdpilot.model.state.member_state import majority
-lazy from etcdpilot.model.reports.starts import DataReport, MemberLocation
 
 if TYPE_CHECKING:
     from etcdpilot.libs.wal.summary import EntryMark

@@ -5,6 +5,8 @@ Nothing in it is a value of a key, or a secret. Only `contents` and `starts` hav
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.model.state.installed"]
+
 from copy import replace
 from typing import TYPE_CHECKING
 
@@ -15,8 +17,8 @@ from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.state.generations import Outdatedness
+from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
-lazy from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from collections.abc import Collection

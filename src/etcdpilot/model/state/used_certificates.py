@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.model.spec.consumers"]
+
 import posixpath
 from collections.abc import Collection, Iterator, Mapping
 from copy import replace
@@ -11,7 +13,7 @@ from msgspec import Struct
 
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.spec.certificates import Purpose
-lazy from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
+from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
 
 # The URLs whose scheme decides whether etcd uses the file, its option, and its purpose.
 OPTIONS = (

@@ -2,6 +2,11 @@
 that were given, those of its members there, and those of programs that use it. `status` does this
 too, so only their dates are read."""
 
+__lazy_modules__ = [
+    "etcdpilot.hosts.foreign.this_machine",
+    "etcdpilot.observing.installed.consumers",
+]
+
 import os
 from collections.abc import Collection, Iterator, Sequence
 from copy import replace
@@ -10,6 +15,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec import kubeadm
@@ -18,9 +24,8 @@ from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE as THIS_MACHINE
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
 from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate, named_files
+from etcdpilot.observing.installed.consumers import consumers_in, files_on
 from etcdpilot.observing.installed.dated_certificates import certificates_in
-lazy from etcdpilot.hosts.foreign.this_machine import LocalMachine
-lazy from etcdpilot.observing.installed.consumers import consumers_in, files_on
 
 MISSING = Unknown("It is missing.")
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.model.spec.embedded_etcd"]
+
 import asyncio
 from copy import replace
 from datetime import UTC, datetime
@@ -18,6 +20,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import Status
+from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.leader_calls import try_leader_calls
@@ -29,7 +32,6 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
-lazy from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.health import Health

@@ -3,6 +3,8 @@ members."""
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.model.state.installed"]
+
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -20,6 +22,7 @@ from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
 from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery, MemberSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
+from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.observing.clock import Clock, SystemClock
@@ -28,7 +31,6 @@ from etcdpilot.state.directory import LockedState, StateFolder, root_without_fil
 from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, CLIENT_CA, LAST_BACKUP, Identity
 from etcdpilot.workflows.context.machines import former_machines, with_kept_timers
 from etcdpilot.workflows.context.state_places import state_of
-lazy from etcdpilot.model.state.installed import InstalledMember, manager_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
