@@ -1,17 +1,13 @@
-"""The executable has an older Python than the project, and leaves out what that cannot compile."""
+"""The executable has Python 3.14, and silently leaves out a module that this cannot compile."""
 
-import ast
 import re
 from pathlib import Path
 
-import pytest
-
 import etcdpilot
-from release.executable import PYTHON
+
+LAZY_IMPORT = re.compile(r"^ *lazy (from|import) ", re.MULTILINE)
 
 
-@pytest.mark.lab  # it reads the whole source
-def test_the_python_of_the_executable_can_parse_the_source():
-    minor = int(re.match(r"python=3\.(\d+)", PYTHON)[1])
-    for path in Path(etcdpilot.__file__).parent.rglob("*.py"):
-        ast.parse(path.read_bytes(), path, feature_version=(3, minor))
+def test_lazy_imports_are_listed_in_lazy_modules_and_use_no_keyword():
+    sources = Path(etcdpilot.__file__).parent.rglob("*.py")
+    assert [path.name for path in sources if LAZY_IMPORT.search(path.read_text())] == []
