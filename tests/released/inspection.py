@@ -260,14 +260,14 @@ def timers(folder):
     """Return the files of `upkeep install` and `backup schedule --on-members`."""
     from etcdpilot.clusterfile.load import load
     from etcdpilot.rendering.schedule import member_schedule, service_text, timer_text
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.timers import jobs, systemd_timer
 
     backup = {"store": f"{folder}/backups", "stream": True}
     members = [{"name": "etcd-0", "host": "10.0.1.10"}]
     document = {"name": "dev", "etcd": {"version": "3.6.16"}, "backup": backup, "members": members}
     spec = load(json.dumps(document)).spec
-    cluster = SelectedCluster(Path(folder, "cluster.yaml"), spec, Path(folder, "state"), ())
+    cluster = Cluster(Path(folder, "cluster.yaml"), spec, Path(folder, "state"), ())
     # As root has installed it, whoever runs this script.
     with mock.patch.multiple(systemd_timer, own_command=lambda: INSTALLED, owner_of=lambda _: ""):
         upkeep = jobs.upkeep_job(cluster, None)

@@ -22,7 +22,7 @@ from etcdpilot.workflows.clients.client_settings import (
     with_server_name,
 )
 from etcdpilot.workflows.clients.etcdctl import access, is_out_of_reach
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 @click.command()
@@ -105,7 +105,7 @@ def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
         click.echo("# Export the password too, as ETCDCTL_PASSWORD.")
 
 
-def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
+def print_parameters(chosen: Cluster, consumer: str) -> None:
     """Print the program's options; as comments, what must be done first."""
     from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering import consumers
@@ -130,7 +130,7 @@ def print_helm_values(call: Invocation, consumer: str | None) -> None:
         say(needed.indented("# "))
 
 
-def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:
+def warn_if_too_old(chosen: Cluster, kubernetes: str) -> None:
     from etcdpilot.rendering.consumers import too_old_for
 
     if chosen.wanted.version is None:
@@ -143,7 +143,7 @@ def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:
         warn(why)
 
 
-def find_etcdctl_or_none(chosen: SelectedCluster) -> str | None:
+def find_etcdctl_or_none(chosen: Cluster) -> str | None:
     try:
         return find_etcdctl(chosen.wanted)
     except SpecError:

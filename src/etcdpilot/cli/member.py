@@ -40,7 +40,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
+from etcdpilot.workflows.context.cluster import Cluster, require_records
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
@@ -105,7 +105,7 @@ def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **op
 
     chosen = call.choose_cluster()
     change = changes.member_add(if_managed(chosen), name, host, **options)
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         name, host, port = membership.newcomer(chosen.wanted, name, host)
         client_port, peer_port = options["client_port"], options["peer_port"] or port
         if isinstance(chosen.wanted.bootstrap, Discovery):
@@ -119,9 +119,7 @@ def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **op
     change_members(call, chosen, change, partial(texts.added_text, name))
 
 
-def ask_for_dns_records(
-    chosen: SelectedCluster, grown: ClusterSpec, name: str, seconds: float
-) -> None:
+def ask_for_dns_records(chosen: Cluster, grown: ClusterSpec, name: str, seconds: float) -> None:
     """Print the DNS records that a new member needs, and wait up to `seconds` for them.
 
     The member can join without its SRV record, because it gets the member list from the cluster.
@@ -154,12 +152,8 @@ def remove(call: Invocation, name: str) -> None:
 
     chosen, name = choose_member(call, name)
     change = changes.member_remove(if_managed(chosen), name)
-    again = (
-        membership.adding_again(chosen.wanted, name)
-        if isinstance(chosen, SelectedCluster)
-        else None
-    )
-    if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
+    again = membership.adding_again(chosen.wanted, name) if isinstance(chosen, Cluster) else None
+    if isinstance(chosen, Cluster) and chosen.wanted.abilities.follows_manager:
         maintain(call, chosen, change)
         say(chosen.wanted.manager.after_removal(name).checked())
         return
@@ -267,10 +261,10 @@ def start(call: Invocation, names: tuple[str, ...]) -> None:
     maintain(call, managed_cluster(call, "member start"), changes.member_start(*names))
 
 
-def managed_cluster(call: Invocation, command: str) -> SelectedCluster:
+def managed_cluster(call: Invocation, command: str) -> Cluster:
     from etcdpilot.console.selecting.instead import instead_of
 
-    if isinstance(cluster := call.choose_cluster(), SelectedCluster):
+    if isinstance(cluster := call.choose_cluster(), Cluster):
         return cluster
     remedy = instead_of(command, cluster.manager, has_file=False)
     raise Refused("etcdpilot does not manage these hosts.", remedy=remedy, code="REF-010")
@@ -295,7 +289,7 @@ def change_members(
     removes: tuple[str, ...] = (),
 ) -> None:
     """`left_to_do`: on hosts that somebody else manages, by the status and the number of steps."""
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         change_cluster(call, chosen, change, confirm_removals(removes, yes=call.yes))
         return
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, skip_empty=True)

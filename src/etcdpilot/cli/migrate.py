@@ -24,7 +24,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.spec.cluster import USUAL_NAME
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
@@ -148,7 +148,7 @@ async def wait_for_clients() -> None:
     await wait_for_answer(lambda: confirm(question))
 
 
-def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> SelectedCluster:
+def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> Cluster:
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
     from etcdpilot.console.advice import warn
     from etcdpilot.workflows.context.initial_retention import with_retention

@@ -15,8 +15,8 @@ from etcdpilot.console.results import shared_state
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.group(cls=Verbs)
@@ -236,7 +236,7 @@ def fetch_from_backups(
     return asyncio.run(fetch_state(chosen, survey.stores or [where.store], request))
 
 
-def taken_over_text(chosen: SelectedCluster, source: str) -> Advice:
+def taken_over_text(chosen: Cluster, source: str) -> Advice:
     if chosen.wanted.abilities.holds_state:
         told = f"The state {source} is in {chosen.places.whole} now. To see it:"
         return Remedy(told, Command("status"))

@@ -21,7 +21,7 @@ from etcdpilot.console.selecting.invocation import (
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.status import Status
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, lacks_state
+from etcdpilot.workflows.context.cluster import Cluster, lacks_state
 
 
 @click.command()
@@ -54,7 +54,7 @@ def say_what_to_do(found: Status, chosen: AnyCluster) -> None:
     from etcdpilot.workflows.change.status import unfinished_work
 
     reminders: Advice = looks.reminders_text(found)
-    if isinstance(chosen, SelectedCluster) and is_without_state(found, chosen):
+    if isinstance(chosen, Cluster) and is_without_state(found, chosen):
         from etcdpilot.workflows.context.missing_files import missing_state_text
 
         inputs = found.diagnosis.inputs if found.diagnosis else None
@@ -62,13 +62,13 @@ def say_what_to_do(found: Status, chosen: AnyCluster) -> None:
         reminders = "" if is_next_step else missing_state_text(chosen)
     for text in filter(None, (looks.findings_text(found), reminders)):
         say(text)
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         work = unfinished_work(chosen.state)
         if work.rotation is not None and not (work.destruction or work.restore):
             say("! " + work.rotation.reminder)
 
 
-def is_without_state(found: Status, chosen: SelectedCluster) -> bool:
+def is_without_state(found: Status, chosen: Cluster) -> bool:
     """Tell whether something listens at the members' addresses, and this machine has no records."""
     if found.is_missing or not found.is_bad or not chosen.wanted.abilities.uses_ssh:
         return False

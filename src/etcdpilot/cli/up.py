@@ -30,7 +30,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.releases.local_binaries import named
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan, Refusal
@@ -116,7 +116,7 @@ def given_file(name: str | None, file: str | None, directory: str | None) -> Pat
 
 def local_cluster(
     name: str | None, directory: str | None, requested: UpOptions
-) -> tuple[SelectedCluster, str]:
+) -> tuple[Cluster, str]:
     """A local cluster, and which etcd it will run if it is new."""
     from etcdpilot.workflows.context.new_local_cluster import begin_local
 
@@ -133,7 +133,7 @@ def local_cluster(
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = cluster_selection.read(file)
     cluster_selection.select_file(file, None)
-    return cluster_selection.remembered(SelectedCluster(file, wanted, folder, warnings)), etcd_text
+    return cluster_selection.remembered(Cluster(file, wanted, folder, warnings)), etcd_text
 
 
 def name_of(name: str | None, directory: str | None) -> str:
@@ -146,7 +146,7 @@ def name_of(name: str | None, directory: str | None) -> str:
     return found[0].parent.name if len(found) == 1 else DEFAULT_NAME
 
 
-def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None:
+def require_same_settings(chosen: Cluster, requested: UpOptions) -> None:
     """Refuse options that contradict the file of a cluster that exists."""
     wanted, first = chosen.wanted, chosen.wanted.members[0]
     agrees = {
@@ -171,7 +171,7 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
         )
 
 
-def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format) -> None:
+def bring_up(chosen: Cluster, etcd_text: str, shown: Format) -> None:
     from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import changes
 
@@ -212,7 +212,7 @@ def with_next_step(refusal: Refusal) -> Refusal:
     return replace(refusal, remedy=error.advice)
 
 
-def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
+def what_next(chosen: Cluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.refusals:
         return "\n".join(plans.refusal_lines(with_next_step(outcome.remaining.refusals[0])))
     if outcome.leaves_edits or (outcome.remaining is not None and outcome.remaining.steps):

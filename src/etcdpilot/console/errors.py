@@ -37,7 +37,7 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 
 def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
@@ -68,7 +68,7 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
 
 def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
     """Look at the whole cluster if the error advises a repair. It knows only its own obstacle."""
-    cluster = cast("SelectedCluster | None", call.get("cluster"))
+    cluster = cast("Cluster | None", call.get("cluster"))
     typed = selection(call)
     failed = Command.recorded(typed.verb).plus("{}", typed.arguments)
     if getattr(error, "lacks_user", False) and typed.takes_user:

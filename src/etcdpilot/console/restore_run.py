@@ -54,10 +54,10 @@ from etcdpilot.workflows.backup.restore_checks import RESTORE, require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Dialog
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.kept_copies import is_kept
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.state import lost_site
 from etcdpilot.workflows.state.stored_states import StateRequest
 
@@ -127,7 +127,7 @@ class RestoreRun:
     site: lost_site.SiteState | None = None
     assumed_state: ExitStack = field(default_factory=ExitStack)
 
-    def target(self) -> SelectedCluster:
+    def target(self) -> Cluster:
         """Select and return the cluster to restore into: that of `--into`, or else the usual one.
 
         Advice is then about this cluster, and not about the cluster of the backup.
@@ -209,7 +209,7 @@ class RestoreRun:
             last_task = lost_site.closing_advice(cluster)
             print_ending(cluster, completed, last_task, shows_details=self.details)
 
-    def print_nothing_to_do(self, cluster: SelectedCluster, last: Restore) -> None:
+    def print_nothing_to_do(self, cluster: Cluster, last: Restore) -> None:
         """Say that the last restore is complete, and how to undo it if that was never shown."""
         document: dict[str, object] = {"cluster": cluster.wanted.name, "changes": False}
         text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
@@ -276,7 +276,7 @@ class RestoreRun:
             snapshot = restore.SnapshotFile.of(file, terms)
             await self.carry_out(snapshot, continues=continues)
 
-    async def meaning_of_latest(self, finder: Finder, cluster: SelectedCluster) -> str:
+    async def meaning_of_latest(self, finder: Finder, cluster: Cluster) -> str:
         """Return the name of a member's snapshot if that is the newest, and else `latest`."""
         if name := interrupted_latest(cluster.state):
             return name

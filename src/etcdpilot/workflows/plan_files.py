@@ -39,7 +39,7 @@ from etcdpilot.workflows.change.outdated_copies import if_current
 from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context import cluster_context, cluster_file
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 def digests_of_files(file: Path, wanted: ClusterSpec) -> dict[str, str]:
@@ -80,7 +80,7 @@ def require_same_files(then: Mapping[str, str], now: Mapping[str, str]) -> None:
 
 
 async def make_plan(
-    chosen: SelectedCluster, *, is_saved: bool, waived: frozenset[str] = frozenset()
+    chosen: Cluster, *, is_saved: bool, waived: frozenset[str] = frozenset()
 ) -> Plan:
     """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
     recorded. The plan cannot carry it: a discovery token is a secret."""
@@ -135,16 +135,14 @@ class SavedPlan(Struct, frozen=True):
     files: dict[str, str]
 
 
-def as_saved(change: Change, cluster: SelectedCluster, saved: SavedPlan) -> Change:
+def as_saved(change: Change, cluster: Cluster, saved: SavedPlan) -> Change:
     """Restrict the change of `apply` to exactly the saved plan."""
     require_same_files(saved.files, digests_of_files(cluster.file, cluster.wanted))
     return replace(change, expected=saved.plan)
 
 
 @contextmanager
-def applying_proposal(
-    chosen: SelectedCluster, plan: Plan, proposed: AutomaticChange
-) -> Iterator[Change]:
+def applying_proposal(chosen: Cluster, plan: Plan, proposed: AutomaticChange) -> Iterator[Change]:
     """The change that `upkeep run` has proposed. The proposal is dropped when the block ends."""
     from etcdpilot.workflows.upkeep.unattended import change_for
 

@@ -36,7 +36,7 @@ from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_of, password_path, provide_password
 from etcdpilot.workflows.clients.etcdctl import own_environment
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.timers import jobs
 from etcdpilot.workflows.timers.jobs import require_files_of_root
 from lab.support.local.commands import Folder
@@ -135,7 +135,7 @@ def test_a_timer_of_root_is_not_made_for_files_that_root_trusts_only_while_sudo_
     give_to_nobody(tmp_path / "cluster.yaml")
     monkeypatch.setenv("SUDO_UID", str(NOBODY))
     assert find_weakness(tmp_path / "cluster.yaml") is None
-    chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(), tmp_path / "state", ())
+    chosen = Cluster(tmp_path / "cluster.yaml", cluster(), tmp_path / "state", ())
     with pytest.raises(Refused, match="root does not trust") as refused:
         require_files_of_root(chosen, "upkeep install")
     assert f"chown -R nobody {tmp_path}/state" in refused.value.remedy
@@ -145,7 +145,7 @@ def test_a_timer_of_root_is_not_made_for_files_that_root_trusts_only_while_sudo_
 def test_a_timer_of_root_does_not_run_an_etcdpilot_that_another_user_can_change(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(), tmp_path / "state", ())
+    chosen = Cluster(tmp_path / "cluster.yaml", cluster(), tmp_path / "state", ())
     code = {"/": 0, "/srv": 0, "/srv/venv": NOBODY}
     monkeypatch.setattr(jobs, "own_code", lambda: code)
     with pytest.raises(Refused, match="nobody can change it") as refused:

@@ -15,8 +15,8 @@ from etcdpilot.features.operator.round import Round
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.spec.resources import APPROVE, REQUEST, ResourceName
 from etcdpilot.state.journal import Journal
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from lab.support.etcd_versions import every_line
 from tests.local.restoring import Restoring
 
@@ -55,7 +55,7 @@ class OneResource:
     def round(self) -> dict:
         """Returns the plan that the status has afterwards."""
         wanted, warnings = read_file(self.cluster.file)
-        chosen = SelectedCluster(self.cluster.file, wanted, self.cluster.state, warnings)
+        chosen = Cluster(self.cluster.file, wanted, self.cluster.state, warnings)
         report = ResourceReport(self, ResourceName("shop", "demo"), self.blocking(self.get()))
         self.blocking(Round(report, chosen, "").follow_request())
         return self.status.get("approval", {})

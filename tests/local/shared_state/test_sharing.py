@@ -15,8 +15,8 @@ from etcdpilot.libs.envelope.streams import WrongKey, unsealed
 from etcdpilot.model.errors import NotInCharge, Refused
 from etcdpilot.state.shared_document import KEPT
 from etcdpilot.state.vault import Vault
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.state.share import share
 from tests.local.shared_state.machines import CA_KEY, RECORDS, Machine, team_in
 
@@ -199,7 +199,7 @@ def test_the_same_command_finishes_an_interrupted_one(
             patch.setenv(name, value)
         patch.setattr(Vault, step, lambda *_: (_ for _ in ()).throw(NotInCharge("interrupted")))
         with pytest.raises(NotInCharge):
-            share(SelectedCluster(first.file, read_file(first.file)[0], first.root, ()), print)
+            share(Cluster(first.file, read_file(first.file)[0], first.root, ()), print)
     first.run(*SHARE)
     shutil.rmtree(first.root)
     assert first.read("authorities/ca.key") == CA_KEY

@@ -11,7 +11,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.members.membership import host_and_port, name_of
 from tests.support.states import writing
 
@@ -24,7 +24,7 @@ members: [{name: etcd-0, host: 127.0.0.10}, {name: etcd-1, host: 127.0.0.11}]
 
 
 @pytest.fixture
-def chosen(tmp_path: Path) -> SelectedCluster:
+def chosen(tmp_path: Path) -> Cluster:
     (tmp_path / "cluster.yaml").write_text(FILE)
     found = select_cluster(str(tmp_path / "cluster.yaml"), None)
     ids = (("etcd-0", "0bcd272f5fd7a1f2"), ("etcd-1", "a8266ecf031671f3"))
@@ -43,7 +43,7 @@ def chosen(tmp_path: Path) -> SelectedCluster:
         ("other", "other"),
     ],
 )
-def test_a_member_can_be_named_by_its_id(chosen: SelectedCluster, given: str, name: str) -> None:
+def test_a_member_can_be_named_by_its_id(chosen: Cluster, given: str, name: str) -> None:
     assert name_of(given, chosen) == name
 
 
@@ -53,7 +53,7 @@ def test_a_host_can_be_given_as_a_peer_url() -> None:
 
 
 def test_another_peer_port_is_refused_with_the_setting_for_the_cluster_file(
-    chosen: SelectedCluster,
+    chosen: Cluster,
 ) -> None:
     words = [
         "-f",

@@ -47,7 +47,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.support.grafana_schema import schema_problems
 from tests.unit.clusters import cluster, member
@@ -161,7 +161,7 @@ def test_members_with_and_without_tls_can_be_in_one_job() -> None:
 def test_the_certificate_for_prometheus_is_in_a_directory_that_it_can_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(member(0)), tmp_path / "state", ())
+    chosen = Cluster(tmp_path / "cluster.yaml", cluster(member(0)), tmp_path / "state", ())
     monkeypatch.setattr(client_certificate, "PROMETHEUS_HOME", tmp_path)
     monkeypatch.setattr(client_certificate, "is_user", lambda name: True)
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -174,7 +174,7 @@ def test_the_certificate_for_prometheus_is_in_a_directory_that_it_can_read(
 def test_the_advice_to_move_the_certificate_also_renews_the_scrape_jobs(
     tmp_path, monkeypatch, has_user, group
 ):
-    chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(member(0)), tmp_path / "state", ())
+    chosen = Cluster(tmp_path / "cluster.yaml", cluster(member(0)), tmp_path / "state", ())
     monkeypatch.setattr(client_certificate, "is_user", lambda name: has_user)
     files = ClientFiles(key=str(chosen.state / "prometheus/prometheus.key"))
     install, _, scrape = map(str, client_certificate.access_warning(chosen, files).commands)

@@ -11,8 +11,8 @@ from etcdpilot.hosts.secret_host import rollout_lack
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.workflows.clients.helm_values import values_for
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 IN_PODS = """\
 name: prod
@@ -23,9 +23,9 @@ members: 3
 ON_HOSTS = "name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: a.example.org}]\n"
 
 
-def selected(text: str, folder: Path) -> SelectedCluster:
+def selected(text: str, folder: Path) -> Cluster:
     path = folder / "cluster.yaml"
-    return SelectedCluster(path, interpret(text, path)[0], folder, ())
+    return Cluster(path, interpret(text, path)[0], folder, ())
 
 
 def values(text: str, program: Program, folder: Path) -> tuple[dict, str]:

@@ -47,8 +47,8 @@ from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.context import cluster_context, cluster_file
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members import membership as members
 from etcdpilot.workflows.members.destroy import Destruction, require_all_reached
 from etcdpilot.workflows.members.upgrade import upgrade_to
@@ -398,7 +398,7 @@ async def test_only_saving_the_plan_of_a_new_cluster_records_something(
     monkeypatch.setattr(operations, "plan", lambda context, **_: planned(context))
     state = StateFolder(file.parent / "state")
     writing(state).write(IDENTITY, Identity("dev", "t0k3n", "c1", (), formed))
-    chosen = SelectedCluster(file, cluster_file.read_file(file)[0], state.root, ())
+    chosen = Cluster(file, cluster_file.read_file(file)[0], state.root, ())
     await make_plan(chosen, is_saved=is_saved)
     assert bool(state.read(ADDRESSES)) is (is_saved and not formed)
 
@@ -462,7 +462,7 @@ def test_the_command_that_finishes_destroy_can_be_copied_for_a_replaced_member()
 
 
 def test_up_refuses_another_port_than_that_of_the_existing_cluster(file: Path) -> None:
-    chosen = SelectedCluster(file, cluster_file.read_file(file)[0], file.parent / "state", ())
+    chosen = Cluster(file, cluster_file.read_file(file)[0], file.parent / "state", ())
     require_same_settings(chosen, UpOptions(None, None, 23790, None, None, False))
     with pytest.raises(SpecError, match="other settings than --port 2379"):
         require_same_settings(chosen, UpOptions(None, None, 2379, None, None, False))

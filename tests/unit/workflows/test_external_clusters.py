@@ -19,8 +19,8 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.rewording import for_external_cluster
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external import endpoints_of, names_of
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import option_for
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 OURS = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"
 GIVEN = ExternalCluster(("https://10.9.9.9:2379",))
@@ -55,7 +55,7 @@ def test_a_cluster_file_overrides_the_variables_of_etcdctl_with_a_message(
 ) -> None:
     (empty_folder / "cluster.yaml").write_text(OURS)
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "https://10.1.1.1:2379")
-    assert isinstance(choose_cluster(None, None, ExternalCluster()), SelectedCluster)
+    assert isinstance(choose_cluster(None, None, ExternalCluster()), Cluster)
     assert "not ETCDCTL_ENDPOINTS" in capsys.readouterr().err
     for same in ("https://10.0.0.1:2379", "10.0.0.1:2379"):
         monkeypatch.setenv("ETCDCTL_ENDPOINTS", same)

@@ -62,7 +62,7 @@ from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change import operations
 from etcdpilot.workflows.change.interface import CurrentFile
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.members.destroy import archive
 from etcdpilot.workflows.plan_files import applying_proposal
 from etcdpilot.workflows.timers import systemd_timer
@@ -320,7 +320,7 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
 
     monkeypatch.setenv("HTTPS_PROXY", "http://jo:s3cret@proxy:3128")
     monkeypatch.setattr(systemd_timer, "install", install)
-    chosen = SelectedCluster(Path("c.yaml"), cluster(), tmp_path / "state", ())
+    chosen = Cluster(Path("c.yaml"), cluster(), tmp_path / "state", ())
     monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
     job = replace(upkeep_job(chosen, None), user="jo")
     asyncio.run(install_timer(chosen, job, cron=False))
@@ -450,7 +450,7 @@ def test_an_interrupted_replacement_is_finished_by_apply(
     file = tmp_path / "cluster.yaml"
     file.write_text(ON_HOSTS)
     proposed = replace(DEAD[0], host=host)
-    chosen = SelectedCluster(file, load(ON_HOSTS).spec, tmp_path / "state", ())
+    chosen = Cluster(file, load(ON_HOSTS).spec, tmp_path / "state", ())
     with (
         pytest.raises(StalePlanError) as caught,
         applying_proposal(chosen, Plan("prod", Membership(), ()), proposed),

@@ -30,8 +30,8 @@ from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -114,7 +114,7 @@ async def run_drill(
     return found, at
 
 
-def find_cluster(finder: Finder) -> SelectedCluster | None:
+def find_cluster(finder: Finder) -> Cluster | None:
     """The cluster, or None without a cluster file: a drill can also use a snapshot file alone."""
     try:
         return select_cluster(finder.file, finder.state, needs_hosts=False)

@@ -23,8 +23,8 @@ from etcdpilot.console.selecting.invocation import (
 )
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
@@ -96,7 +96,7 @@ def save(
 def store_for(call: Invocation, chosen: AnyCluster, url: str | None) -> SnapshotStore:
     from etcdpilot.backups.store_urls import open_store
 
-    if isinstance(chosen, SelectedCluster) or chosen.name:
+    if isinstance(chosen, Cluster) or chosen.name:
         return find_where(call.file, call.state, url).store
     if url is None:
         raise SpecError(

@@ -16,7 +16,7 @@ from etcdpilot.console.selecting.options import KEEP
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.units import plural
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 @click.command()
@@ -66,7 +66,7 @@ def schedule(
         install_on_members(call, chosen, when or "", keep)
 
 
-def remove_here(call: Invocation, chosen: SelectedCluster) -> None:
+def remove_here(call: Invocation, chosen: Cluster) -> None:
     from etcdpilot.workflows.timers.timer_changes import remove_timer
 
     done = asyncio.run(
@@ -77,9 +77,7 @@ def remove_here(call: Invocation, chosen: SelectedCluster) -> None:
         note_removal(chosen)
 
 
-def install_on_members(
-    call: Invocation, chosen: SelectedCluster, when: str, keep: dict[str, int]
-) -> None:
+def install_on_members(call: Invocation, chosen: Cluster, when: str, keep: dict[str, int]) -> None:
     from etcdpilot.rendering.schedule import on_members
     from etcdpilot.workflows.backup.backup_schedule import scheduling_members
     from etcdpilot.workflows.backup.backups import v2_left_out_of
@@ -109,7 +107,7 @@ def install_on_members(
     warn(*asyncio.run(v2_left_out_of(chosen)))
 
 
-def remove_from_members(call: Invocation, chosen: SelectedCluster) -> None:
+def remove_from_members(call: Invocation, chosen: Cluster) -> None:
     from etcdpilot.rendering.schedule import on_members
     from etcdpilot.workflows.backup.backup_schedule import unscheduling_members
 
@@ -119,5 +117,5 @@ def remove_from_members(call: Invocation, chosen: SelectedCluster) -> None:
         click.echo(f"The snapshots that the members have taken stay in {directory} on their hosts.")
 
 
-def note_removal(chosen: SelectedCluster) -> None:
+def note_removal(chosen: Cluster) -> None:
     click.echo(f"  removed the schedule from {chosen.file}", err=True)

@@ -19,8 +19,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import time_text
 from etcdpilot.workflows.context.backup_stores import stores_of
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 FILE_SECONDS = 5.0
 
@@ -90,7 +90,7 @@ def login_times(wanted: ClusterSpec) -> dict[str, int]:
     return times
 
 
-def has_usable_logins(chosen: SelectedCluster) -> bool:
+def has_usable_logins(chosen: Cluster) -> bool:
     """One that is half written must not end the recording."""
     try:
         return bool(stores_of(chosen.wanted, chosen.state))

@@ -29,7 +29,7 @@ from etcdpilot.console.selecting.options import yes_i_mean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.steps import StopMembers
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -88,7 +88,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
     confirm_name(context, meant, question=question, refused=refused, why=why)
 
 
-def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
+def rescued_text(chosen: Cluster, *, new_ca: bool) -> Advice:
     lines: list[Advice | Command] = ["\nCheck it:    " + Command("doctor --deep")]
     if new_ca and chosen.wanted.issues_certificates:
         who = "Every other client" if chosen.wanted.consumers else "Every client"

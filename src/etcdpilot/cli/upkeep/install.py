@@ -18,8 +18,8 @@ from etcdpilot.console.results.timers import print_installed, print_removed
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import DryRunEnded
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.rendering.schedule import Job
@@ -112,7 +112,7 @@ def install(
 
 def install_all(
     call: Invocation,
-    chosen: SelectedCluster,
+    chosen: Cluster,
     request: ProtectionRequest,
     listen: str,
     schedule: str | None,
@@ -156,7 +156,7 @@ def install_all(
         say(closing_text(request.key_file, chosen.file), err=True)
 
 
-def become_root(chosen: SelectedCluster, job: Job, request: ProtectionRequest) -> None:
+def become_root(chosen: Cluster, job: Job, request: ProtectionRequest) -> None:
     from etcdpilot.workflows.timers.jobs import require_files_of_root
     from etcdpilot.workflows.timers.systemd_timer import make_writable, require_systemd
 
@@ -170,7 +170,7 @@ def become_root(chosen: SelectedCluster, job: Job, request: ProtectionRequest) -
     make_writable(job)  # such as a new store in /srv
 
 
-def try_timer(call: Invocation, chosen: SelectedCluster, job: Job, *, force: bool) -> None:
+def try_timer(call: Invocation, chosen: Cluster, job: Job, *, force: bool) -> None:
     from etcdpilot.workflows.timers.timer_changes import try_out
 
     try:

@@ -23,8 +23,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.model.reports.progress import report
+from etcdpilot.workflows.context.cluster import Cluster, require_records
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
@@ -89,7 +89,7 @@ def run(
 
 
 def maintain(
-    call: Invocation, chosen: SelectedCluster, only: frozenset[Task], *, scheduled: bool
+    call: Invocation, chosen: Cluster, only: frozenset[Task], *, scheduled: bool
 ) -> NoReturn:
     from etcdpilot.workflows.upkeep.maintenance import run_alone
     from etcdpilot.workflows.upkeep.overview import overview_of
@@ -126,7 +126,7 @@ def maintain(
     sys.exit(1 if has_run and overview.needs_person else 0)
 
 
-def report_failure(call: Invocation, chosen: SelectedCluster | None, error: Exception) -> None:
+def report_failure(call: Invocation, chosen: Cluster | None, error: Exception) -> None:
     from etcdpilot.console.errors import unforeseen
     from etcdpilot.workflows.upkeep.watchdog import report_failed_run
 
@@ -155,7 +155,7 @@ def try_message(call: Invocation) -> None:
     call.print_report({"sent": True}, "A test message was sent. Check that it arrives.")
 
 
-def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoReturn:
+def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
     from etcdpilot.model.reports.health import Health, ProofOf
     from etcdpilot.workflows.upkeep.access import check_access
 
@@ -167,7 +167,7 @@ def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoRe
     sys.exit(0 if access.healthy else 1)
 
 
-def maintained(chosen: SelectedCluster, *, by_timer: bool = False) -> MaintainedCluster:
+def maintained(chosen: Cluster, *, by_timer: bool = False) -> MaintainedCluster:
     from etcdpilot.console.errors import unforeseen
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 

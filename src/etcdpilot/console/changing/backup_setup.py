@@ -10,7 +10,7 @@ from etcdpilot.console.results import protection as texts
 from etcdpilot.console.selecting import endpoints
 from etcdpilot.console.selecting.invocation import Format, Invocation
 from etcdpilot.model.advice import Advice
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.upkeep.first_backup import FirstBackup, take_first_backup
 from etcdpilot.workflows.upkeep.protection import (
     BackupSetup,
@@ -22,13 +22,13 @@ from etcdpilot.workflows.upkeep.protection import (
 from etcdpilot.workflows.upkeep.recovery_key import RecoveryKey, members_with_access
 
 
-def preview_backups(chosen: SelectedCluster, protection: BackupSetup) -> Advice:
+def preview_backups(chosen: Cluster, protection: BackupSetup) -> Advice:
     asyncio.run(check_remotely(chosen, protection))
     return texts.dry_run_text(protection, chosen.file)
 
 
 def set_up_backups_as_owner(
-    call: Invocation, chosen: SelectedCluster, request: ProtectionRequest
+    call: Invocation, chosen: Cluster, request: ProtectionRequest
 ) -> object:
     """Return the JSON document. After `sudo`, root has neither the SSH keys nor the user's home."""
     if not is_root_for_another(chosen.state):
@@ -38,7 +38,7 @@ def set_up_backups_as_owner(
 
 
 def set_up_backups(
-    call: Invocation, chosen: SelectedCluster, request: ProtectionRequest
+    call: Invocation, chosen: Cluster, request: ProtectionRequest
 ) -> dict[str, object]:
     protection = prepare(chosen, request)
     asyncio.run(check_remotely(chosen, protection))
@@ -53,7 +53,7 @@ def set_up_backups(
     return texts.backup_document(protection, first)
 
 
-async def back_up(chosen: SelectedCluster, key: RecoveryKey) -> FirstBackup:
+async def back_up(chosen: Cluster, key: RecoveryKey) -> FirstBackup:
     """Read the cluster file again, so that the backup is made as the timer will make it."""
     external = endpoints.ExternalCluster()
     cluster = endpoints.from_file(str(chosen.file), str(chosen.state), external)

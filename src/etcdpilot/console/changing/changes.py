@@ -23,8 +23,8 @@ from etcdpilot.console.selecting.invocation import Format, Invocation, wants_det
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import SaveSnapshot
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import DryRunEnded
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.change.interface import Change, ChangeOutcome
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 def change_cluster(
-    call: Invocation, cluster: SelectedCluster, change: Change, question: Question
+    call: Invocation, cluster: Cluster, change: Change, question: Question
 ) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.workflows.change.execute import execute

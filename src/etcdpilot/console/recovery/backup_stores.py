@@ -29,7 +29,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, keyring_of, store_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore, StoredFile
@@ -112,7 +112,7 @@ class BackupLocation(Struct, frozen=True):
 
     store: SnapshotStore
     cluster: str
-    chosen: SelectedCluster
+    chosen: Cluster
 
 
 def find_where(
@@ -122,7 +122,7 @@ def find_where(
     return BackupLocation(store_of(chosen.wanted, chosen.state, url), chosen.wanted.name, chosen)
 
 
-def select_for_reading(file: str | None, state: str | None, url: str | None) -> SelectedCluster:
+def select_for_reading(file: str | None, state: str | None, url: str | None) -> Cluster:
     """Select the cluster. Stand-ins replace a missing cluster file, and an unusable state."""
     from etcdpilot.model.spec.external import external_cluster
 
@@ -133,7 +133,7 @@ def select_for_reading(file: str | None, state: str | None, url: str | None) -> 
             raise
         unknown = RosterEntry("unknown", (), ())
         wanted = external_cluster(only_name_in(url), ClientAccess(()), (unknown,))
-        return SelectedCluster(Path(), wanted, empty_state(""), ())
+        return Cluster(Path(), wanted, empty_state(""), ())
     try:
         keyring_of(cluster.wanted, cluster.state).signing_key()
     except EtcdpilotError as error:

@@ -29,6 +29,7 @@ from etcdpilot.model.units import size, time_text
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.workflows.change.running_cluster import as_it_serves
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import (
     LOGIN_SECONDS,
@@ -44,7 +45,6 @@ from etcdpilot.workflows.context.kept_copies import (
     only_in_state,
 )
 from etcdpilot.workflows.context.pod_sites import foreign_sites
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
 
 NOT_BUILT = "The state does not know this cluster. To search anyway, pass --kept-copies."
@@ -86,7 +86,7 @@ def directory_site(path: str, wal_dir: str | None) -> CopySite:
     return CopySite.at(LocalMachine().run, place, (each.data for each in installed))
 
 
-def without_hosts(cluster: SelectedCluster) -> Inventory | None:
+def without_hosts(cluster: Cluster) -> Inventory | None:
     """Return the whole list if there is no host to ask, as after the loss of the site."""
     wanted, unexamined = cluster.wanted, {}
     if wanted.has_hosts:

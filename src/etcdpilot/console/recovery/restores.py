@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.restore_record import Restore
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 RESCUE_GAP = (
     "The deleted files were copied. Writes between the last copy and the stop were not kept."
@@ -102,7 +102,7 @@ class RestoreOutcome:
     tasks: tuple[Remedy, ...]
 
 
-def restore_outcome(cluster: SelectedCluster, restore: Restore | None) -> RestoreOutcome:
+def restore_outcome(cluster: Cluster, restore: Restore | None) -> RestoreOutcome:
     """Collect the verdict, the losses, the old data and the user's tasks of a finished restore."""
     losses = tuple(restore.source.accepted_loss) if restore else ()
     kept = tuple(restore.kept) if restore else ()
@@ -134,7 +134,7 @@ def unchecked_in(restore: Restore) -> Iterator[str]:
 
 
 def print_ending(
-    cluster: SelectedCluster,
+    cluster: Cluster,
     restore: Restore | None,
     last_task: Remedy,
     *,
@@ -150,7 +150,7 @@ def print_ending(
     say(tasks_text([task for task in (*outcome.tasks, last_task) if task]))
 
 
-def after_text(cluster: SelectedCluster, restore: Restore | None) -> str:
+def after_text(cluster: Cluster, restore: Restore | None) -> str:
     """Say how a restore has ended, where the old data is, and what the user must do now."""
     outcome = restore_outcome(cluster, restore)
     return f"\n{result_text(outcome)}\n{tasks_text(outcome.tasks)}"
@@ -172,7 +172,7 @@ def tasks_text(tasks: Sequence[Remedy]) -> str:
     return "\n".join(["Still to do:", *lines]) if lines else ""
 
 
-def tasks_after_restore(cluster: SelectedCluster, restore: Restore | None) -> list[Remedy]:
+def tasks_after_restore(cluster: Cluster, restore: Restore | None) -> list[Remedy]:
     """List what the user must do about failed consumers, other clients, users and v2 keys."""
     from etcdpilot.workflows.backup.restore import owed_to_consumers
 

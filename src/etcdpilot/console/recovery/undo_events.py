@@ -31,11 +31,11 @@ from etcdpilot.observing.starts.kept_layout import time_in_name
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
 from etcdpilot.state.restores import unfinished
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import installed_sites
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.kept_copies import copies_in_state
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
 from etcdpilot.workflows.repair.volume_change import state_of_host
 
@@ -63,7 +63,7 @@ def history_of(
     return history_with_file(cluster, kept)
 
 
-def history_with_file(cluster: SelectedCluster, kept: Inventory) -> History:
+def history_with_file(cluster: Cluster, kept: Inventory) -> History:
     """Read the state directory of a cluster file."""
     state = state_of(cluster.wanted, cluster.state)
     identity = state.identity()
@@ -76,7 +76,7 @@ def history_with_file(cluster: SelectedCluster, kept: Inventory) -> History:
     return History(events, kept, cluster.wanted.name, begun.source.name if begun else None)
 
 
-async def present_id(cluster: SelectedCluster) -> str:
+async def present_id(cluster: Cluster) -> str:
     """Return the cluster ID of a member that has a leader, or "" if none answers."""
     with suppress(EtcdpilotError):
         async with open_cluster(cluster.wanted, cluster.state) as context:

@@ -36,7 +36,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.change.interface import Dialog
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.interface import ForeignCluster
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class RepairTerminal:
     printer: PlanPrinter | None = None  # of the last change
 
     @contextmanager
-    def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
+    def select(self, file: str | None) -> Iterator[Cluster | ForeignCluster]:
         """Find the cluster again: by the user's options, or by the cluster file of an adoption."""
         if file is not None:
             login = endpoints.ExternalCluster(user=self.call.external.user)
@@ -144,7 +144,7 @@ class RepairTerminal:
         if question.loss is not None:
             self.show_loss(replace(question.loss, asks_again=not question.covers_later_writes))
 
-    def show_restored(self, cluster: SelectedCluster) -> None:
+    def show_restored(self, cluster: Cluster) -> None:
         """Keep the outcome of a restore, and its tasks for the user, for the summary."""
         from etcdpilot.workflows.backup.restore import completed_restore
 

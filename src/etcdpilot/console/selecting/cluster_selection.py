@@ -23,8 +23,8 @@ from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
 from etcdpilot.state.places import PLAIN_COPIES
 from etcdpilot.state.records import ADDRESSES, IDENTITY
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
 
 # The ends of the commands that work although the file has a mistake without bearing on them.
@@ -41,9 +41,7 @@ class NoClusterFile(SpecError):
     """No cluster file was given, and there is none here."""
 
 
-def select_cluster(
-    file: str | None, state: str | None, *, needs_hosts: bool = True
-) -> SelectedCluster:
+def select_cluster(file: str | None, state: str | None, *, needs_hosts: bool = True) -> Cluster:
     """Find and read the cluster file. Raises SpecError if there is none, or if there are several to
     choose from. Raises Refused if the command `needs_hosts`, but etcdpilot does not manage them."""
     if file and file.startswith(RESOURCE) and not Path(file).exists():
@@ -92,7 +90,7 @@ def select_cluster(
         running = get_current_context(silent=True)
         if running is None or running.info_name != "doctor":  # which makes a finding of it
             raise
-    return remembered(SelectedCluster(path, wanted, root, warnings))
+    return remembered(Cluster(path, wanted, root, warnings))
 
 
 def sweep_plain_copies(root: Path) -> None:
@@ -102,7 +100,7 @@ def sweep_plain_copies(root: Path) -> None:
         delete_leftovers(root)
 
 
-def remembered(cluster: SelectedCluster) -> SelectedCluster:
+def remembered(cluster: Cluster) -> Cluster:
     """Keep a cluster with hosts for the next step of an error."""
     running = get_current_context(silent=True)
     if running is not None and running.obj is not None and cluster.wanted.has_hosts:

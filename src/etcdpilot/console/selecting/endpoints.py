@@ -26,7 +26,7 @@ from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.state.directory import CHOSEN_HOMES
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
@@ -53,7 +53,7 @@ class ExternalCluster:
     name: str = ""  # if a cluster file gives it one
     state: Path | None = None  # the state directory that belongs to the file
     password_file: str = ""
-    described: SelectedCluster | None = None  # that file
+    described: Cluster | None = None  # that file
     hosts: HostsAsked = HostsAsked()
     on_hosts: ClientConfig | None = None  # what was found there
     pods: PodsAsked = PodsAsked()
@@ -158,7 +158,7 @@ class ExternalCluster:
         )
 
 
-AnyCluster = SelectedCluster | ExternalCluster
+AnyCluster = Cluster | ExternalCluster
 
 
 def from_variables(variables: Mapping[str, str]) -> ExternalCluster:
@@ -375,13 +375,13 @@ def other_selections() -> str:
     return f"pass --endpoints, {over_ssh}or --pods" if "--pods" in options else "pass --endpoints"
 
 
-def described_by_file(chosen: AnyCluster | None) -> SelectedCluster | None:
+def described_by_file(chosen: AnyCluster | None) -> Cluster | None:
     return chosen.described if isinstance(chosen, ExternalCluster) else chosen
 
 
 def from_anywhere(chosen: AnyCluster) -> Selection:
     """Selects this cluster in every directory and shell, for readers of alerts and mails."""
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         if resource := cluster_selection.resource_of(chosen.wanted):
             return Selection(resource, names_hosts=False)
         usual = chosen.state == cluster_selection.default_state(chosen.file, chosen.wanted.name)
@@ -420,9 +420,7 @@ async def naming_old_state(context: ClusterContext) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def logged_in(
-    cluster: SelectedCluster, external: ExternalCluster
-) -> AsyncIterator[ClusterContext]:
+async def logged_in(cluster: Cluster, external: ExternalCluster) -> AsyncIterator[ClusterContext]:
     """Open a managed cluster as --user. Unlike `opened`, leave out the warnings about its file."""
     from etcdpilot.workflows.change.running_cluster import as_it_serves
     from etcdpilot.workflows.context.cluster_context import open_cluster
@@ -450,7 +448,7 @@ async def opened(chosen: AnyCluster, external: ExternalCluster) -> AsyncIterator
             yield context
 
 
-def if_managed(cluster: AnyCluster) -> SelectedCluster | None:
+def if_managed(cluster: AnyCluster) -> Cluster | None:
     """Return the cluster if etcdpilot manages its hosts."""
     return None if isinstance(cluster, ExternalCluster) else cluster
 

@@ -24,8 +24,8 @@ from etcdpilot.console.selecting.endpoints import (
 )
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 Callback = Callable[..., Any]
 Decorator = Callable[[Callback], Callback]
@@ -75,7 +75,7 @@ class Invocation(Struct, frozen=True):
 
         click.echo(dump(document) if self.wants_json else shown(text))
 
-    def select_cluster(self, *, needs_hosts: bool = True) -> SelectedCluster:
+    def select_cluster(self, *, needs_hosts: bool = True) -> Cluster:
         return select_cluster(self.file, self.state, needs_hosts=needs_hosts)
 
     def choose_cluster(self) -> AnyCluster:

@@ -12,7 +12,7 @@ from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.features.confd.values import CommandLine, ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.context.selected_cluster import need_credentials
+from etcdpilot.workflows.context.cluster import need_credentials
 
 _OTHER_FOLDERS = ("cluster.yaml", ".etcdpilot")
 

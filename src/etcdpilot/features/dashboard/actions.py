@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.workflows.change.interface import Change
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
@@ -227,7 +227,7 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
         yield as_one_plan(change, action)
 
 
-def require_removable(action: DashboardAction, cluster: SelectedCluster) -> None:
+def require_removable(action: DashboardAction, cluster: Cluster) -> None:
     """Leave a removal to the command line if a page cannot confirm or complete it."""
     from etcdpilot.workflows.members.membership import name_of
 

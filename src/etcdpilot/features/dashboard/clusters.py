@@ -37,7 +37,7 @@ from etcdpilot.state.runs import read_run
 from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.status_verdict import with_running_change
 from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
@@ -133,7 +133,7 @@ class WatchedCluster:
     @property
     def is_managed(self) -> bool:
         """Whether there is a cluster file, and etcdpilot reaches the hosts."""
-        return isinstance(self.chosen, SelectedCluster)
+        return isinstance(self.chosen, Cluster)
 
     @property
     def is_repairing(self) -> bool:
@@ -216,14 +216,14 @@ class WatchedCluster:
         try:
             chosen, self.bad_file = self.choose(), None
         except SpecError as error:
-            if not isinstance(self.chosen, SelectedCluster):
+            if not isinstance(self.chosen, Cluster):
                 raise
             chosen, self.bad_file = self.chosen, error
         return chosen
 
     def _note_names(self, chosen: AnyCluster) -> None:
         """Known even if the cluster cannot be opened."""
-        if isinstance(chosen, SelectedCluster):
+        if isinstance(chosen, Cluster):
             self.name, self.root = chosen.wanted.name, chosen.state
         elif chosen.name:
             self.name = chosen.name
@@ -265,7 +265,7 @@ class WatchedCluster:
 
     def _file_mark(self) -> object:
         """Changes with the cluster file, and with the certificates of etcdpilot itself."""
-        if not isinstance(self.chosen, SelectedCluster):
+        if not isinstance(self.chosen, Cluster):
             return None
         state = StateFolder(self.chosen.state)
         return [mark_of(self.chosen.file), state.read(OPERATOR_CERTIFICATE), state.read(CLIENT_CA)]
@@ -416,7 +416,7 @@ class WatchedCluster:
     def store(self) -> SnapshotStore:
         """That of the cluster file, if there is one. HostFailed while the cluster was never
         reached."""
-        if isinstance(self.chosen, SelectedCluster):
+        if isinstance(self.chosen, Cluster):
             return store_of(self.chosen.wanted, self.chosen.state)
         if self.root is None:
             raise HostFailed(self.name, "The cluster could not be reached yet.")

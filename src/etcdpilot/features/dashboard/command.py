@@ -21,7 +21,7 @@ from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, Invocation, s
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.model.selection import Selection
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.access import Logins
@@ -131,7 +131,7 @@ def watched(
     for file in sources:
         options = external if file is None or not external.is_named else ExternalCluster()
         chosen = choose_cluster(file, state, options)
-        name = chosen.wanted.name if isinstance(chosen, SelectedCluster) else chosen.name
+        name = chosen.wanted.name if isinstance(chosen, Cluster) else chosen.name
         slug = free_slug(name or "cluster", slugs)
         place = history_file(free_slug(name or "cluster", set()), identity_of(chosen))
         yield WatchedCluster(
@@ -148,7 +148,7 @@ def watched(
 
 def identity_of(chosen: AnyCluster) -> str:
     """Not the cluster ID: a restore changes it, and it is not known during an outage."""
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         return str(chosen.state.absolute())
     return " ".join((*sorted(chosen.endpoints), chosen.pods.pods or "", chosen.pods.context or ""))
 
@@ -157,7 +157,7 @@ def chooser(
     chosen: AnyCluster, state: str | None, options: ExternalCluster
 ) -> Callable[[], AnyCluster]:
     """Reads the cluster file each time, because it may change. A password is asked for once."""
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         file = str(chosen.file)
         return lambda: choose_cluster(file, state, options)
     known = chosen.with_password()

@@ -45,8 +45,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.survivors import Survivor
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 ANSWER_SECONDS = 180.0  # a waiting plan holds the lock, and its tab may have been closed
 LOOKING = "Checking the cluster…"
@@ -105,7 +105,7 @@ class PageRepair(RepairTerminal):
             self.publish()
 
     @contextmanager
-    def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
+    def select(self, file: str | None) -> Iterator[Cluster | ForeignCluster]:
         login = ExternalCluster(user=self.call.external.user)
         cluster = choose_cluster(file, None, login) if file else self.cluster.choose()
         if isinstance(cluster, ExternalCluster):
@@ -131,7 +131,7 @@ class PageRepair(RepairTerminal):
     def show_loss(self, loss: LossReport) -> None:
         self.publish(loss)
 
-    def show_restored(self, cluster: SelectedCluster) -> None:
+    def show_restored(self, cluster: Cluster) -> None:
         restore = completed_restore(cluster.state)
         self.publish(Restored(restore, tuple(tasks_after_restore(cluster, restore))))
 

@@ -14,7 +14,7 @@ from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.timer_folders import PROMETHEUS_HOME
 from etcdpilot.workflows.pki.certificates import issue_client
 
@@ -22,7 +22,7 @@ NAME = "prometheus"  # of the certificate, and of the user that Debian's package
 
 
 def client_files(
-    chosen: SelectedCluster, directory: Path | None, owner: str | None, *, in_place: bool = False
+    chosen: Cluster, directory: Path | None, owner: str | None, *, in_place: bool = False
 ) -> ClientFiles:
     """Issue the certificate, unless there is one that is valid for long enough.
 
@@ -61,7 +61,7 @@ def is_usable(options: ClientOptions, state: StateFolder) -> bool:
     return is_valid and belongs_to(options.key, options.owner)
 
 
-def usual_place(chosen: SelectedCluster, owner: str | None) -> tuple[Path, str | None]:
+def usual_place(chosen: Cluster, owner: str | None) -> tuple[Path, str | None]:
     """Where Prometheus can read it, if it is installed here and this user may write there."""
     usual = PROMETHEUS_HOME / f"etcd-{chosen.wanted.name}"
     if os.geteuid() == 0 and PROMETHEUS_HOME.is_dir() and is_user(NAME):
@@ -76,7 +76,7 @@ def is_for_group(directory: Path) -> bool:
     return os.access(directory, os.X_OK) and stat.S_IMODE(directory.stat().st_mode) == 0o2750
 
 
-def access_warning(chosen: SelectedCluster, files: ClientFiles) -> Advice:
+def access_warning(chosen: Cluster, files: ClientFiles) -> Advice:
     """Say how Prometheus gets files that lie in the private state directory, if they do."""
     directory = Path(files.key).parent
     if not directory.is_relative_to(chosen.state.absolute()):

@@ -40,8 +40,8 @@ from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import (
     diagnose_cluster,
     diagnose_members,
@@ -82,7 +82,7 @@ class RepeatedLook:
         self.options = external.with_password()
         self.chosen = choose_cluster(file, state, self.options)
         self._file = file
-        self._name = "" if isinstance(self.chosen, SelectedCluster) else self.chosen.name
+        self._name = "" if isinstance(self.chosen, Cluster) else self.chosen.name
         self._full: Diagnosis | None = None  # the last one, with a look at hosts if there are any
         self._difference = DataDifference()
         self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
@@ -94,7 +94,7 @@ class RepeatedLook:
     async def look(self) -> ClusterLook:
         """Errors that concern the whole look are raised."""
         now = datetime.now(UTC)
-        if isinstance(self.chosen, SelectedCluster):
+        if isinstance(self.chosen, Cluster):
             found = await self._with_hosts(self.chosen, now)
         else:
             found = await self._from_outside(self.chosen)
@@ -111,7 +111,7 @@ class RepeatedLook:
 
     async def compare_completely(self) -> bool:
         """Compare the data whatever its size, for the following looks. Whether it is the same."""
-        if isinstance(self.chosen, SelectedCluster):
+        if isinstance(self.chosen, Cluster):
             chosen = select_cluster(str(self.chosen.file), str(self.chosen.state))
             async with logged_in(chosen, self.options) as context:
                 found = await diagnose_members(context, effort=Effort.COMPLETE)
@@ -122,7 +122,7 @@ class RepeatedLook:
         self._difference = self._difference.after(found)
         return bool(self._difference.equal)
 
-    async def _with_hosts(self, chosen: SelectedCluster, now: datetime) -> Diagnosis:
+    async def _with_hosts(self, chosen: Cluster, now: datetime) -> Diagnosis:
         chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
         self.chosen = chosen
         async with logged_in(chosen, self.options) as context:
@@ -165,7 +165,7 @@ class RepeatedLook:
                 self._timer = known_timer(described)
 
 
-def known_timer(chosen: SelectedCluster) -> KnownTimer | None:
+def known_timer(chosen: Cluster) -> KnownTimer | None:
     timer = watched_timer(chosen.wanted, chosen.state)
     return KnownTimer(timer.runs.last_run, timer.deadline) if timer.deadline else None
 

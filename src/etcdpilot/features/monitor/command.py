@@ -29,7 +29,7 @@ from etcdpilot.console.selecting.invocation import (
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.addresses import EXPORTER
 from etcdpilot.model.advice import Command, mention
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.monitor.scrape_config import ClientFiles
@@ -187,7 +187,7 @@ def monitored_cluster(call: Invocation) -> tuple[AnyCluster, MonitoredCluster]:
 
     chosen = call.choose_cluster()
     anywhere = from_anywhere(chosen)
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         return chosen, of_cluster_file(chosen.wanted, anywhere)
 
     async def found() -> MonitoredCluster:
@@ -212,7 +212,7 @@ def files_for(
 
     if not any(target.secure for target in cluster.targets):
         return ClientFiles()
-    if isinstance(chosen, SelectedCluster):
+    if isinstance(chosen, Cluster):
         from etcdpilot.features.monitor.client_certificate import access_warning, client_files
         from etcdpilot.workflows.doctor.timers import renewal_warning
 

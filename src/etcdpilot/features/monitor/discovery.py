@@ -25,7 +25,7 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.interfaces import is_unread
 from etcdpilot.workflows.change.applied_file import as_applied
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 LIST_SECONDS = 3.0
 
@@ -43,12 +43,12 @@ class PresentTargets:
         """A failure is not reported, because the next look at the cluster meets it too."""
         self.was_asked = False
         with suppress(EtcdpilotError):
-            if isinstance(self._chosen, SelectedCluster):
+            if isinstance(self._chosen, Cluster):
                 await self._ask_own_members(self._chosen)
             else:
                 await self._ask_external_members(self._chosen)
 
-    async def _ask_own_members(self, chosen: SelectedCluster) -> None:
+    async def _ask_own_members(self, chosen: Cluster) -> None:
         with suppress(EtcdpilotError):  # a mistake in the file leaves the last valid one
             self._chosen = chosen = select_cluster(str(chosen.file), str(chosen.state))
         async with logged_in(chosen, self._options) as context:

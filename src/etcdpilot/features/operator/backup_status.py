@@ -15,14 +15,14 @@ from etcdpilot.model.reports.stream import SILENT_AFTER, Recording
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP
 from etcdpilot.workflows.context.backup_stores import store_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 MOST_BACKUPS = 50
 LIST_SECONDS = 15.0
 LIST_EVERY, RETRY_AFTER = timedelta(hours=1), timedelta(minutes=5)
 
 
-async def list_backups_if_due(report: ResourceReport, cluster: SelectedCluster) -> None:
+async def list_backups_if_due(report: ResourceReport, cluster: Cluster) -> None:
     """List them after each backup and each edit of the spec, and otherwise hourly."""
     last = report.status.get("backupListing", {})
     lifetime = RETRY_AFTER if last.get("error") else LIST_EVERY
@@ -31,12 +31,12 @@ async def list_backups_if_due(report: ResourceReport, cluster: SelectedCluster) 
         await write_backup_list(report, cluster)
 
 
-def listing_cause(report: ResourceReport, cluster: SelectedCluster) -> Document:
+def listing_cause(report: ResourceReport, cluster: Cluster) -> Document:
     newest = StateFolder(cluster.state).read(LAST_BACKUP)
     return {"generation": report.generation, "backup": newest.name if newest else ""}
 
 
-async def write_backup_list(report: ResourceReport, cluster: SelectedCluster) -> None:
+async def write_backup_list(report: ResourceReport, cluster: Cluster) -> None:
     """Write the newest backups of both stores. If neither can be read, the last list stays."""
     wanted = cluster.wanted
     if wanted.backup is None:

@@ -19,8 +19,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, last_valid_spec
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 LOOK_SECONDS = 10.0
 # A recorder that stores nothing begins again, and so reads the Secret of its store again.
@@ -65,7 +65,7 @@ def run_recorder(order: RoundOrder) -> RoundResult:
 
 
 async def record_while_wanted(
-    api: KubeApi, name: ResourceName, revision: str, cluster: SelectedCluster
+    api: KubeApi, name: ResourceName, revision: str, cluster: Cluster
 ) -> None:
     from etcdpilot.backups.stream.recorder import first_to_end
     from etcdpilot.workflows.backup.stream import record_selected

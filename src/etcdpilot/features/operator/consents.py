@@ -9,7 +9,7 @@ from msgspec import Struct
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.prune import end_old_cluster
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.repair.lost_writes import accept
 
@@ -21,7 +21,7 @@ class PendingConsent(Struct, frozen=True):
     record: Callable[[], Awaitable[None]]
 
 
-async def consent_to_lost_writes(cluster: SelectedCluster) -> PendingConsent | None:
+async def consent_to_lost_writes(cluster: Cluster) -> PendingConsent | None:
     """Prepare `repair --accept-data-loss` for a cluster that works. None if it lacks no write."""
     async with cluster.open() as context:
         diagnosis = await diagnose_cluster(context)
@@ -37,7 +37,7 @@ async def consent_to_lost_writes(cluster: SelectedCluster) -> PendingConsent | N
     )
 
 
-async def consent_to_ended_cluster(cluster: SelectedCluster) -> PendingConsent | None:
+async def consent_to_ended_cluster(cluster: Cluster) -> PendingConsent | None:
     """Prepare `backup prune --old-cluster-ended`. None if no former cluster may still run."""
     ids = tuple(each.cluster_id for each in StateFolder(cluster.state).former() if each.may_run)
     if not ids:

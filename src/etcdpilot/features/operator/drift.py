@@ -21,8 +21,8 @@ from etcdpilot.kube.interface import SERVICE, KubeObject
 from etcdpilot.kube.objects import annotations_of, part
 from etcdpilot.model.state.drift import REVERT, WRITTEN_ANNOTATION, Drift
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.resources import is_paused
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @dataclass(frozen=True)
@@ -35,7 +35,7 @@ class LiveObjects:
         return digest_of(*(x and version_of(x) for x in (*self.shared, *self.stateful_sets)))
 
 
-async def revert_drift(report: ResourceReport, cluster: SelectedCluster) -> None:
+async def revert_drift(report: ResourceReport, cluster: Cluster) -> None:
     """Compare the objects, unless they are the very ones that have matched before."""
     state, shared = StateFolder(cluster.state), SharedObjects(cluster.wanted)
     identity = state.identity()
@@ -103,7 +103,7 @@ async def revert(
     return False
 
 
-async def client_endpoints(cluster: SelectedCluster) -> int | None:
+async def client_endpoints(cluster: Cluster) -> int | None:
     """Count the ready pods behind the client Service. None with the role of an earlier release."""
     try:
         return await SharedObjects(cluster.wanted).count_endpoints()

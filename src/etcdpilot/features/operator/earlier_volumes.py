@@ -18,9 +18,9 @@ from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState, pod
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.observing.starts.data_files import data_at
 from etcdpilot.observing.starts.kept_layout import time_in_name
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import claim_site, impatient_shell
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import chains_without_state, survey_stores
 
 STORE_SECONDS = 60.0
@@ -81,9 +81,7 @@ async def set_aside(report: ResourceReport, claims: Sequence[Claim]) -> None:
             await report.api.patch(CLAIM, report.name.namespace, claim.name, {"metadata": change})
 
 
-async def newest_volume(
-    name: ResourceName, cluster: SelectedCluster, claims: Sequence[Claim]
-) -> str:
+async def newest_volume(name: ResourceName, cluster: Cluster, claims: Sequence[Claim]) -> str:
     """Name the volume that has the committed writes of all others. Refused if that is unknown."""
     if not claims:
         raise Refused(
@@ -114,9 +112,7 @@ async def newest_volume(
     )
 
 
-async def require_no_newer_backup(
-    name: ResourceName, cluster: SelectedCluster, volume: DataCopy
-) -> None:
+async def require_no_newer_backup(name: ResourceName, cluster: Cluster, volume: DataCopy) -> None:
     """Refuse if a store has later writes, as after the volumes came back from an old snapshot."""
     survey = await survey_stores(cluster.wanted, cluster.state, seconds=STORE_SECONDS)
     reasons = list(survey.unknown)

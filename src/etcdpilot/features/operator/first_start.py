@@ -36,8 +36,8 @@ from etcdpilot.state.sealed_copy import is_for_age, private_key_for
 from etcdpilot.workflows.backup.restore import restoring
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.named_secrets import keep_copy, read_secret
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.store_survey import (
     StoreSurvey,
     chains_without_state,
@@ -50,7 +50,7 @@ EMPTY = "To start without that data, set `spec.start.from` to `empty`."
 
 
 async def settle_first_start(
-    report: ResourceReport, cluster: SelectedCluster, failures: Sequence[StatusProblem]
+    report: ResourceReport, cluster: Cluster, failures: Sequence[StatusProblem]
 ) -> None:
     """Return if `apply` may follow. Refused if a person has to choose first.
 
@@ -84,7 +84,7 @@ async def settle_first_start(
 
 
 async def chosen_volume(
-    report: ResourceReport, cluster: SelectedCluster, claims: Sequence[Claim], source: str
+    report: ResourceReport, cluster: Cluster, claims: Sequence[Claim], source: str
 ) -> str:
     """Name the volume to start from. The status keeps it, so an interruption changes no choice."""
     if report.status.get("startedFrom") != source:
@@ -141,7 +141,7 @@ def require_chosen_volumes(name: ResourceName, claims: Sequence[Claim], source: 
     )
 
 
-async def require_no_backups(name: ResourceName, cluster: SelectedCluster) -> None:
+async def require_no_backups(name: ResourceName, cluster: Cluster) -> None:
     """Refuse an empty start if a store has backups of this name, or cannot be read."""
     survey = await survey_stores(cluster.wanted, cluster.state, seconds=STORE_SECONDS)
     if not (survey.stores or survey.unknown):
@@ -205,7 +205,7 @@ async def is_unbuilt(report: ResourceReport, state: StateFolder) -> bool:
 
 
 async def restore_first(
-    report: ResourceReport, cluster: SelectedCluster, start: dict[str, Any], words: str
+    report: ResourceReport, cluster: Cluster, start: dict[str, Any], words: str
 ) -> None:
     public = cluster.wanted.backup.recovery_key if cluster.wanted.backup else ""
     name = start.get("secret")

@@ -14,14 +14,14 @@ from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 LOOK_SECONDS = 5.0
 
 
 async def run_with_status_updates(
-    work: Awaitable[None], report: ResourceReport, cluster: SelectedCluster
+    work: Awaitable[None], report: ResourceReport, cluster: Cluster
 ) -> None:
     """Do the work. Raises Busy if a step was interrupted, which every plan must survive."""
     try:
@@ -34,9 +34,7 @@ async def run_with_status_updates(
         await cancel_all(polling)
 
 
-async def poll_status(
-    report: ResourceReport, cluster: SelectedCluster, limit: asyncio.Timeout
-) -> None:
+async def poll_status(report: ResourceReport, cluster: Cluster, limit: asyncio.Timeout) -> None:
     """Write the status, and cancel a superseded step that lasts from one poll to the next. Drift is
     reverted here too, because clients cannot wait for the end of a backup."""
     while True:
@@ -52,7 +50,7 @@ async def poll_status(
             await revert_drift(report, cluster)
 
 
-async def write_status(report: ResourceReport, cluster: SelectedCluster) -> None:
+async def write_status(report: ResourceReport, cluster: Cluster) -> None:
     """Write what the members answer now, without a diagnosis."""
     try:
         async with open_cluster(cluster.wanted, StateFolder(cluster.state)) as context:

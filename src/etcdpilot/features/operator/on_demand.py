@@ -26,7 +26,7 @@ from etcdpilot.model.spec.resources import OnDemand
 from etcdpilot.workflows.backup.backups import take_backup
 from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.context.backup_stores import store_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 def is_pending(task: OnDemand, report: ResourceReport) -> bool:
@@ -53,7 +53,7 @@ def task_problems(report: ResourceReport) -> list[StatusProblem]:
     return problems
 
 
-async def run_pending(report: ResourceReport, cluster: SelectedCluster, *, retries: bool) -> bool:
+async def run_pending(report: ResourceReport, cluster: Cluster, *, retries: bool) -> bool:
     """Run them, and tell whether one has succeeded. `retries`: do not wait after a failure."""
     has_succeeded = False
     for task in OnDemand:
@@ -66,7 +66,7 @@ async def run_pending(report: ResourceReport, cluster: SelectedCluster, *, retri
     return has_succeeded
 
 
-async def run_task(task: OnDemand, report: ResourceReport, cluster: SelectedCluster) -> bool:
+async def run_task(task: OnDemand, report: ResourceReport, cluster: Cluster) -> bool:
     """Record its result or its failure. Raises Busy, after which the next round tries again."""
     asked = report.annotation(task.annotation)
     entry: dict[str, object] = {"asked": asked, "done": None, "result": None, "setback": None}
@@ -86,7 +86,7 @@ async def run_task(task: OnDemand, report: ResourceReport, cluster: SelectedClus
     return entry["setback"] is None
 
 
-async def back_up(report: ResourceReport, cluster: SelectedCluster) -> Advice:
+async def back_up(report: ResourceReport, cluster: Cluster) -> Advice:
     """Take a backup that `keep` does not delete, as `backup save` does. Return its name."""
     store = store_of(cluster.wanted, cluster.state)
     async with cluster.open() as context:
@@ -97,7 +97,7 @@ async def back_up(report: ResourceReport, cluster: SelectedCluster) -> Advice:
     return saved.manifest.name
 
 
-async def repair_backups(report: ResourceReport, cluster: SelectedCluster) -> Advice:
+async def repair_backups(report: ResourceReport, cluster: Cluster) -> Advice:
     """Do what `backup verify --repair` does."""
     store, examine = store_of(cluster.wanted, cluster.state), partial(judge, expected=Expected())
     copies = await StoreCheck(store, cluster.wanted, cluster.state, examine).repair()
@@ -116,19 +116,19 @@ async def repair_backups(report: ResourceReport, cluster: SelectedCluster) -> Ad
     return result
 
 
-async def drill(report: ResourceReport, cluster: SelectedCluster) -> Advice:
+async def drill(report: ResourceReport, cluster: Cluster) -> Advice:
     (result,) = await RoundUpkeep(report, cluster).run_tasks({Task.TEST_RESTORE})
     if result.outcome is not Outcome.DONE:
         raise ClusterFailed("The restore drill did not pass.", why=str(result.text))
     return result.text
 
 
-async def diagnose(report: ResourceReport, cluster: SelectedCluster) -> Advice:
+async def diagnose(report: ResourceReport, cluster: Cluster) -> Advice:
     (result,) = await RoundUpkeep(report, cluster).run_tasks({Task.DOCTOR})
     return result.text
 
 
-WORK: dict[OnDemand, Callable[[ResourceReport, SelectedCluster], Awaitable[Advice]]] = {
+WORK: dict[OnDemand, Callable[[ResourceReport, Cluster], Awaitable[Advice]]] = {
     OnDemand.BACKUP: back_up,
     OnDemand.REPAIR_BACKUPS: repair_backups,
     OnDemand.DRILL: drill,

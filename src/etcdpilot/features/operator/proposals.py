@@ -66,9 +66,9 @@ from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import is_paused
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.destroy import destroy
 from etcdpilot.workflows.members.membership import NO_MEMBER
 from etcdpilot.workflows.upkeep.unattended import Proposed, change_for
@@ -188,7 +188,7 @@ def has_passed_switch(approval: Approval, state: StateFolder) -> bool:
     return begun(state) is not None or identity is None or identity.cluster_id != approval.cluster
 
 
-async def cannot_go_back(approval: Approval, cluster: SelectedCluster) -> bool:
+async def cannot_go_back(approval: Approval, cluster: Cluster) -> bool:
     """Tell whether a plan has passed its point of no return. `destroy` does at its first stop."""
     state = StateFolder(cluster.state)
     if not state.is_being_destroyed:
@@ -215,9 +215,7 @@ def expire(report: ResourceReport, approval: Approval, why: str) -> str:
     return notice
 
 
-async def expire_after(
-    error: EtcdpilotError, report: ResourceReport, cluster: SelectedCluster
-) -> None:
+async def expire_after(error: EtcdpilotError, report: ResourceReport, cluster: Cluster) -> None:
     """An approved plan has failed. If clients can go on, a later try would surprise them."""
     approval, name = approval_in(report.resource), report.name
     if approval is None or (approval.state is RUNNING and await cannot_go_back(approval, cluster)):
@@ -260,7 +258,7 @@ def finish(report: ResourceReport, wish: Approval) -> None:
     report.event("Completed", f"Completed: {done.request}")
 
 
-async def wish_for(asked: str, cluster: SelectedCluster) -> Approval | None:
+async def wish_for(asked: str, cluster: Cluster) -> Approval | None:
     """Return what to plan for a request. None for a repair whose fault is gone.
 
     A repair is the same change as that of the maintenance, without its wait.
@@ -308,9 +306,7 @@ async def record_if_approved(
     raise Proposed("The plan waits for a person.")
 
 
-async def plan_or_carry_out(
-    report: ResourceReport, cluster: SelectedCluster, wish: Approval
-) -> None:
+async def plan_or_carry_out(report: ResourceReport, cluster: Cluster, wish: Approval) -> None:
     """Raises Proposed if its plan waits in the status."""
     state = StateFolder(cluster.state)
     gate = ApprovalGate(report, may_pause=wish.change is not None, wish=wish, state=state)
@@ -336,7 +332,7 @@ def options_of(request: OperatorRequest) -> RestoreOptions:
     return replace(options, without_auth=request.has("--without-auth"))
 
 
-async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:
+async def recover(request: OperatorRequest, cluster: Cluster, gate: ApprovalGate) -> None:
     member = next(iter(request.values("--member")), None)
 
     def progress(*_: object) -> None:
@@ -354,7 +350,7 @@ async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: Appr
 
 
 def require_remaining_member(
-    request: OperatorRequest, cluster: SelectedCluster, report: ResourceReport
+    request: OperatorRequest, cluster: Cluster, report: ResourceReport
 ) -> None:
     """Say how to add a member for the restore, if the nodes of all are lost."""
     if not cluster.wanted.names <= set(request.values("--lost")):
@@ -366,7 +362,7 @@ def require_remaining_member(
     raise SpecError("No member would be left to restore.", remedy=remedy)
 
 
-async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:
+async def restore(request: OperatorRequest, cluster: Cluster, gate: ApprovalGate) -> None:
     """The backup is fetched each time, because the operator's files end with its pod."""
     require_remaining_member(request, cluster, gate.report)
     before, snapshot = unfinished(StateFolder(cluster.state)), None

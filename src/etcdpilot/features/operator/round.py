@@ -66,8 +66,8 @@ from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.advice import advised_status
 from etcdpilot.workflows.upkeep.unattended import Proposed
 
@@ -136,7 +136,7 @@ def leave_alone(
 @dataclass
 class Round:
     report: ResourceReport
-    cluster: SelectedCluster
+    cluster: Cluster
     image: str
     invalid: SpecError | None = None  # then `cluster` is that of the last valid spec
     problems: list[StatusProblem] = field(default_factory=list)

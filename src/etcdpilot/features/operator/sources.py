@@ -19,9 +19,9 @@ from etcdpilot.model.rewording import with_other_words
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.context.backup_stores import store_of
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.kept_copies import opened_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.own.backups import LATEST
 
 
@@ -33,7 +33,7 @@ class RequestedSnapshot(Struct, frozen=True):
     warnings: tuple[Advice, ...]
 
 
-async def newest_restore(cluster: SelectedCluster) -> tuple[str, ...]:
+async def newest_restore(cluster: Cluster) -> tuple[str, ...]:
     """Return the request for the newest data. `restore latest` is refused if a recording has it."""
     with suppress(EtcdpilotError):  # the restore says what is wrong with the store
         store = store_of(cluster.wanted, cluster.state)
@@ -42,15 +42,13 @@ async def newest_restore(cluster: SelectedCluster) -> tuple[str, ...]:
     return LATEST
 
 
-async def with_newest_data(advice: Remedy, cluster: SelectedCluster) -> Remedy:
+async def with_newest_data(advice: Remedy, cluster: Cluster) -> Remedy:
     """Replace `restore latest` in advice that was given without a look at the store."""
     return await with_other_words(advice, LATEST, lambda: newest_restore(cluster))
 
 
 @asynccontextmanager
-async def source_of(
-    request: OperatorRequest, cluster: SelectedCluster
-) -> AsyncIterator[RequestedSnapshot]:
+async def source_of(request: OperatorRequest, cluster: Cluster) -> AsyncIterator[RequestedSnapshot]:
     if KEPT_CLAIM.fullmatch(request.backup):
         async with cluster.open() as context, opened_copy(context, request.backup) as kept:
             terms = terms_for(cluster.state, None, of_another=request.has("--of-another-cluster"))

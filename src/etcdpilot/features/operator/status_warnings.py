@@ -20,7 +20,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 AFTER_NAME = " — "
 BY_ANNOTATION = f"the annotation {ACCEPT}"
@@ -56,7 +56,7 @@ def open_problems(report: ResourceReport, state: StateFolder, record: UpkeepReco
 
 def write_warnings(
     report: ResourceReport,
-    cluster: SelectedCluster,
+    cluster: Cluster,
     problems: ProblemList,
     backups: Backups | None = None,
 ) -> None:
@@ -114,7 +114,7 @@ def with_signers(trouble: Trouble, signers: Sequence[str], name: ResourceName) -
     return replace(trouble, why=why, remedy=remedy)
 
 
-def recovery_gaps(cluster: SelectedCluster, name: ResourceName) -> Iterator[Trouble]:
+def recovery_gaps(cluster: Cluster, name: ResourceName) -> Iterator[Trouble]:
     """Report what the spec lacks to bring a deleted namespace back with its CAs."""
     backup = cluster.wanted.backup
     if backup is None:

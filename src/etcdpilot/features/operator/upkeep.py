@@ -32,7 +32,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import HISTORY, TASKS
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.upkeep.maintenance import run_alone
 from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
@@ -44,7 +44,7 @@ COSTLY = {*NEED_A_STORE, Task.COMPARE}
 @dataclass
 class RoundUpkeep:
     report: ResourceReport
-    cluster: SelectedCluster
+    cluster: Cluster
     has_repaired: bool = False
 
     async def run(self, *, is_sick: bool, retries: bool) -> bool:
@@ -134,7 +134,7 @@ class RoundUpkeep:
             self.report.event(reason, for_reader(result.text, self.report.name))
 
 
-def open_record(cluster: SelectedCluster) -> UpkeepRecord:
+def open_record(cluster: Cluster) -> UpkeepRecord:
     return StateFolder(cluster.state).read(TASKS).limited_to(every(cluster.wanted))
 
 
@@ -155,7 +155,7 @@ def every(wanted: ClusterSpec) -> dict[Task, timedelta]:
     }
 
 
-def due_in(cluster: SelectedCluster) -> float:
+def due_in(cluster: Cluster) -> float:
     """Seconds until the next backup or renewal. All else can wait for the next usual round."""
     record, now = StateFolder(cluster.state).read(TASKS), datetime.now(UTC)
     times = (

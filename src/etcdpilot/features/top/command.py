@@ -28,7 +28,7 @@ from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invo
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.records import SIZES
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -150,7 +150,7 @@ async def live(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool
         while not over.is_set():
             async with watching(chosen, external, no_writes=no_writes) as found:
                 await until_members_change(found, screen, over)
-            if isinstance(chosen, SelectedCluster):
+            if isinstance(chosen, Cluster):
                 chosen = select_cluster(str(chosen.file), str(chosen.state))
 
 

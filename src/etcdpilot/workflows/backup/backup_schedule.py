@@ -49,8 +49,8 @@ from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, CurrentFile, Edit, Goal
 from etcdpilot.workflows.change.purposes import edits_of_backups
 from etcdpilot.workflows.context import cluster_file
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
@@ -223,7 +223,7 @@ def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, in
     )
 
 
-def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -> Change:
+def unscheduling_members(chosen: Cluster, on_edit: Callable[[], None]) -> Change:
     """The cluster file is edited last, because it says where the timers save snapshots."""
     require_timers(chosen.wanted)
 

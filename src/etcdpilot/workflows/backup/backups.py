@@ -60,8 +60,8 @@ from etcdpilot.workflows.context.backup_stores import (
     open_with_login,
     store_of,
 )
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_assumed, open_cluster
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.drill import Drilled
@@ -277,7 +277,7 @@ async def v2_left_out(context: ClusterContext) -> tuple[str, ...]:
             )
 
 
-async def v2_left_out_of(chosen: SelectedCluster) -> tuple[str, ...]:
+async def v2_left_out_of(chosen: Cluster) -> tuple[str, ...]:
     async with open_cluster(chosen.wanted, chosen.state) as context:
         return await v2_left_out(context)
 

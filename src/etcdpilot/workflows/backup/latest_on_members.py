@@ -48,10 +48,10 @@ from etcdpilot.workflows.backup.restore_checks import (
     unreadable_store,
 )
 from etcdpilot.workflows.change.running_cluster import as_it_serves
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import LOGIN_SECONDS
 from etcdpilot.workflows.context.member_snapshots import SnapshotPlaces, own_places
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 NO_STORE = StoredBackups((), (), (), ())
 WHY_NOT_LATEST = {
@@ -221,7 +221,7 @@ def recorded_revision(stored: StoredBackups, chains: Sequence[Chain], like: Memb
 
 @asynccontextmanager
 async def opened_for_restore(
-    cluster: SelectedCluster, name: str, chains: Chains
+    cluster: Cluster, name: str, chains: Chains
 ) -> AsyncIterator[BackupInput]:
     """Yield `latest`, a backup in the store or a member's snapshot, as a file on this machine."""
     if name == "latest":
@@ -238,14 +238,14 @@ async def opened_for_restore(
         yield file
 
 
-async def latest_of(cluster: SelectedCluster, chains: Chains) -> str:
+async def latest_of(cluster: Cluster, chains: Chains) -> str:
     async with places_of(cluster) as places:
         snapshot = await LatestSearch(places, chains, restore=RESTORE).on_members()
     return snapshot.name if snapshot else "latest"
 
 
 @asynccontextmanager
-async def places_of(cluster: SelectedCluster) -> AsyncIterator[SnapshotPlaces]:
+async def places_of(cluster: Cluster) -> AsyncIterator[SnapshotPlaces]:
     """Yield the places of a cluster with a cluster file. A host that is off is not awaited long."""
     if not cluster.wanted.abilities.has_timers:
         yield SnapshotPlaces()

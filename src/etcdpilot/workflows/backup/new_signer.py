@@ -20,10 +20,10 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.shared_store import REMEMBERED_SECONDS
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 from etcdpilot.workflows.context.backup_stores import stores_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
-async def sign_again(cluster: SelectedCluster, former: str) -> tuple[int, str]:
+async def sign_again(cluster: Cluster, former: str) -> tuple[int, str]:
     """Return the number of files in both stores that were signed, and the present signer."""
     wanted, state = cluster.wanted, StateFolder(cluster.state)
     if any(end.may_run for end in Lineage.of(state).ends):

@@ -49,9 +49,9 @@ from etcdpilot.workflows.change.applied_retention import note_retention, retenti
 from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import store_of
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.recorded_changes import chains_in
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 IN_USE, IS_DAMAGED = "in use", "damaged"
 UNATTRIBUTED = (
@@ -227,7 +227,7 @@ def forget_deletion(state: StateFolder, name: str) -> None:
 
 
 async def prune_store(
-    chosen: SelectedCluster,
+    chosen: Cluster,
     store: SnapshotStore,
     policy: RetentionPolicy | None = None,
     *,
@@ -367,7 +367,7 @@ async def with_room(
     return saved
 
 
-def end_old_cluster(cluster: SelectedCluster) -> None:
+def end_old_cluster(cluster: Cluster) -> None:
     """Record a person's word that the clusters from which this one was restored have ended.
 
     Where the store shows that one went on, its backups still stay: they have other writes.

@@ -72,8 +72,8 @@ from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Change, Dialog
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.stored_copies import stored_copies
 
 
@@ -359,7 +359,7 @@ class QuorumRecovery:
 
 
 @contextmanager
-def recovery_change(cluster: SelectedCluster, recovery: QuorumRecovery) -> Iterator[Change]:
+def recovery_change(cluster: Cluster, recovery: QuorumRecovery) -> Iterator[Change]:
     """Yield the change of a recovery, and afterwards delete the copies that it does not need.
 
     A recovery that has stopped the old cluster keeps the options that it began with.
@@ -373,9 +373,7 @@ def recovery_change(cluster: SelectedCluster, recovery: QuorumRecovery) -> Itera
         recovery.discard_copies()
 
 
-async def recover_quorum(
-    cluster: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog
-) -> None:
+async def recover_quorum(cluster: Cluster, recovery: QuorumRecovery, dialog: Dialog) -> None:
     """Plan, confirm and apply a recovery, then delete the copies that it does not need."""
     with recovery_change(cluster, recovery) as change:
         await execute(cluster.file, cluster.state, change, dialog)

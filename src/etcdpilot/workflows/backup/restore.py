@@ -74,12 +74,12 @@ from etcdpilot.workflows.backup.restored_auth import unless_opened
 from etcdpilot.workflows.change.gate import STORE_SECONDS, evidence_for_plan
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.context.backup_stores import store_of
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.member_snapshots import own_places
 from etcdpilot.workflows.context.recorded_changes import chains_in
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.stored_copies import LISTING_SECONDS, RECORDED, stored_copies
 
 
@@ -368,7 +368,7 @@ def completed_restore(root: Path) -> Restore | None:
     return last if last is not None and last.done and not in_preparation(state) else None
 
 
-def owed_to_consumers(cluster: SelectedCluster) -> ConsumerRestarts:
+def owed_to_consumers(cluster: Cluster) -> ConsumerRestarts:
     """Return which of the listed consumers the last restore has left, and why."""
     return StateFolder(cluster.state).read(CONSUMER_RESTARTS).of(cluster.wanted.known_consumers)
 

@@ -33,9 +33,9 @@ from etcdpilot.workflows.backup.backups import outdated_settings, take_backup
 from etcdpilot.workflows.change.applied_retention import retention_in_force
 from etcdpilot.workflows.change.outdated_copies import find_outdatedness_patiently
 from etcdpilot.workflows.context.backup_stores import store_of, stores_of
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.recorded_changes import chains_in
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 Opening = Callable[[], AbstractAsyncContextManager["ClusterContext"]]
 
@@ -130,7 +130,7 @@ async def record(
     chains: Chains,
     root: Path | None,
     report: Callable[[str], None],
-    pruned: SelectedCluster | None = None,
+    pruned: Cluster | None = None,
     pace: Pace = USUAL,
     second: Chains | None = None,
 ) -> None:
@@ -161,7 +161,7 @@ async def record(
 
 
 async def record_selected(
-    chosen: SelectedCluster, url: str | None, opening: Opening, report: Callable[[str], None]
+    chosen: Cluster, url: str | None, opening: Opening, report: Callable[[str], None]
 ) -> None:
     """To the store at `url`, or else to those of the cluster file."""
     return_large_blocks()  # those of snapshots
@@ -258,7 +258,7 @@ async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:
 
 
 async def keep_pruning(
-    opening: Opening, chains: Chains, cluster: SelectedCluster, notes: StreamNotes
+    opening: Opening, chains: Chains, cluster: Cluster, notes: StreamNotes
 ) -> None:
     with suppress(EtcdpilotError):  # note the retention before anybody can edit it
         retention_in_force(cluster.wanted, StateFolder(cluster.state), notes=True)

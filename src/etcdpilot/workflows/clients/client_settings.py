@@ -10,7 +10,7 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.users import password_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
@@ -24,7 +24,7 @@ def urls_for_clients(wanted: ClusterSpec) -> tuple[str, ...]:
     return (pods.client_url(wanted.name, wanted.encrypted),) if pods else wanted.client_urls
 
 
-def with_login(chosen: SelectedCluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
+def with_login(chosen: Cluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
     """With user and password, if the program needs them. They exist after the next `apply`."""
     auth = chosen.wanted.auth
     names = [each.etcd_user for each in chosen.wanted.consumers if each.program is program]
@@ -35,9 +35,7 @@ def with_login(chosen: SelectedCluster, program: Program, access: ConsumerAccess
     return access if password is None else replace(access, user=user.name, password=password)
 
 
-def with_server_name(
-    chosen: SelectedCluster, program: Program, access: ConsumerAccess
-) -> ConsumerAccess:
+def with_server_name(chosen: Cluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
     """For APISIX. The cluster file tells the names only of certificates that etcdpilot issues."""
     from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering.certificate_files import server_certificate
@@ -55,7 +53,7 @@ def with_server_name(
 
 
 def find_certificate(
-    chosen: SelectedCluster, program: Program
+    chosen: Cluster, program: Program
 ) -> tuple[tuple[str, ...], tuple[Advice, ...]]:
     """The paths of CA, certificate and key of a program, and what must be done to have them."""
     from etcdpilot.model.spec.consumers import DEFAULTS
@@ -85,7 +83,7 @@ def find_certificate(
     return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
 
 
-def showing_root_password(chosen: SelectedCluster) -> Command | None:
+def showing_root_password(chosen: Cluster) -> Command | None:
     """Without TLS, clients log in with the password that this prints, if the cluster has users."""
     state, record = StateFolder(chosen.state), PASSWORDS[ROOT]
     is_needed = not chosen.wanted.encrypted and state.read(record) is not None

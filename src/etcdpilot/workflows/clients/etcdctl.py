@@ -25,10 +25,10 @@ from etcdpilot.releases.etcdctl import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import kept_password, root_passwords
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
+from etcdpilot.workflows.context.cluster import Cluster, need_credentials
 
 
-def without_old_members(chosen: SelectedCluster) -> tuple[str, ...]:
+def without_old_members(chosen: Cluster) -> tuple[str, ...]:
     """The client URLs. Not of members that have missed a restore: the old cluster may answer."""
     state = StateFolder(chosen.state)
     if not state.was_restored:
@@ -45,7 +45,7 @@ def without_old_members(chosen: SelectedCluster) -> tuple[str, ...]:
     return own or chosen.wanted.client_urls
 
 
-async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
+async def avoided_members(chosen: Cluster) -> frozenset[str]:
     from etcdpilot.observing.members.member_status import reconsider_avoided
 
     async with chosen.open() as context:
@@ -53,7 +53,7 @@ async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
         return context.connection.avoided
 
 
-async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
+async def root_login(chosen: Cluster, arguments: Sequence[str]) -> dict[str, str]:
     """Without TLS, etcdpilot logs in with a password if the cluster has users. So it does where
     `adopt` has found that its certificate is not enough."""
     state, adopted = StateFolder(chosen.state.absolute()), chosen.wanted.adopted
@@ -87,14 +87,14 @@ def takes_one_endpoint(arguments: Sequence[str]) -> bool:
     return not named and ("snapshot", "save") in pairwise(words)
 
 
-async def best_endpoint(chosen: SelectedCluster) -> tuple[str, ...]:
+async def best_endpoint(chosen: Cluster) -> tuple[str, ...]:
     from etcdpilot.backups.source import choose_source
 
     async with chosen.open() as context:
         return first_client_url(context.wanted.member(await choose_source(context.connection)))
 
 
-async def v2_store(chosen: SelectedCluster) -> V2Store | None:
+async def v2_store(chosen: Cluster) -> V2Store | None:
     from etcdpilot.etcd.v2.v2_api import v2_store_of
 
     async with chosen.open() as context:
@@ -112,7 +112,7 @@ def client_environment(
     return {name: value for name, value in found.items() if name != "ETCDCTL_API"}
 
 
-def is_out_of_reach(chosen: SelectedCluster, *, probes: bool = False) -> bool:
+def is_out_of_reach(chosen: Cluster, *, probes: bool = False) -> bool:
     """Whether etcdctl needs a tunnel or a forwarded port. `probes`: also try the ports."""
     if chosen.wanted.pods is not None:
         from etcdpilot.hosts.cluster_hosts import kube_of
@@ -128,7 +128,7 @@ def is_out_of_reach(chosen: SelectedCluster, *, probes: bool = False) -> bool:
 
 
 async def run_through_hosts(
-    chosen: SelectedCluster, argv: list[str], variables: dict[str, str], *, use_v2: bool
+    chosen: Cluster, argv: list[str], variables: dict[str, str], *, use_v2: bool
 ) -> int:
     """Run etcdctl as a child process, whose connections go through those to the hosts. Returns its
     exit code."""
@@ -182,7 +182,7 @@ def tunnelled_url(url: str, port: int | None) -> str:
     return f"{url.partition('://')[0]}://127.0.0.1:{port}" if port is not None else url
 
 
-def require_loopback_named(chosen: SelectedCluster) -> None:
+def require_loopback_named(chosen: Cluster) -> None:
     """etcdctl only accepts certificates for the name that it connects to, and here that is
     127.0.0.1."""
     tls = chosen.wanted.tls
@@ -195,7 +195,7 @@ def require_loopback_named(chosen: SelectedCluster) -> None:
         )
 
 
-def access(chosen: SelectedCluster) -> EtcdctlConnection:
+def access(chosen: Cluster) -> EtcdctlConnection:
     if chosen.wanted.encrypted:
         need_credentials(chosen, "ctl")
     return EtcdctlConnection(
@@ -203,7 +203,7 @@ def access(chosen: SelectedCluster) -> EtcdctlConnection:
     )
 
 
-def run_etcdctl(chosen: SelectedCluster, arguments: Sequence[str]) -> NoReturn:
+def run_etcdctl(chosen: Cluster, arguments: Sequence[str]) -> NoReturn:
     tool = find_etcdctl(chosen.wanted)
     use_v2 = os.environ.get("ETCDCTL_API") == "2"
     if use_v2:

@@ -10,7 +10,7 @@ from etcdpilot.model.spec.users import Login
 from etcdpilot.rendering.client_secrets import WITH_CHART, helm_values
 from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.workflows.clients.client_settings import urls_for_clients, with_server_name
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 def program_with_chart(name: str | None) -> Program:
@@ -24,7 +24,7 @@ def program_with_chart(name: str | None) -> Program:
     return Program(name)
 
 
-def values_for(chosen: SelectedCluster, program: Program) -> tuple[tuple[str, ...], Remedy]:
+def values_for(chosen: Cluster, program: Program) -> tuple[tuple[str, ...], Remedy]:
     """The lines of YAML, and what must be done so that their Secret exists."""
     wanted, name = chosen.wanted, program.value
     listed = [each for each in wanted.consumers if each.program is program and each.secret]

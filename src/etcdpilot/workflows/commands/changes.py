@@ -22,7 +22,7 @@ from etcdpilot.workflows.change.interface import Change, Goal
 from etcdpilot.workflows.change.purposes import every_edit
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.pki.ca_rotation import RotationProgress
     from etcdpilot.workflows.pki.certificates import Renewed
     from etcdpilot.workflows.pki.revocation import Revocation
@@ -109,7 +109,7 @@ def defrag(
 
 
 def upgrade(
-    cluster: SelectedCluster,
+    cluster: Cluster,
     version: str,
     *,
     etcd_dir: Sequence[str] = (),
@@ -131,7 +131,7 @@ def upgrade(
 
 
 def member_add(
-    cluster: SelectedCluster | None,
+    cluster: Cluster | None,
     name: str,
     host: str | None = None,
     *,
@@ -152,7 +152,7 @@ def member_add(
     return repair_first(membership.add(name, host, client_port, peer_port, tuple(extra_name)))
 
 
-def member_remove(cluster: SelectedCluster | None, name: str) -> Change:
+def member_remove(cluster: Cluster | None, name: str) -> Change:
     from etcdpilot.workflows.members import membership
 
     name = membership.name_of(name, cluster)
@@ -162,7 +162,7 @@ def member_remove(cluster: SelectedCluster | None, name: str) -> Change:
 
 
 def member_replace(
-    cluster: SelectedCluster | None,
+    cluster: Cluster | None,
     name: str,
     host: str | None = None,
     *,
@@ -175,7 +175,7 @@ def member_replace(
     return repair_first(membership.replace(name, host, checks))
 
 
-def member_update(cluster: SelectedCluster | None, name: str, host: str) -> Change:
+def member_update(cluster: Cluster | None, name: str, host: str) -> Change:
     from etcdpilot.workflows.members import membership
 
     name = membership.name_of(name, cluster)
@@ -253,7 +253,7 @@ def recover_password(*, allow_interruption: bool = False) -> Change:
 @asynccontextmanager
 async def recover_from_members(
     verb: str,
-    cluster: SelectedCluster,
+    cluster: Cluster,
     *,
     lost: Sequence[str] = (),
     member: str | None = None,
@@ -272,7 +272,7 @@ async def recover_from_members(
 
 @asynccontextmanager
 async def restore(
-    cluster: SelectedCluster,
+    cluster: Cluster,
     backup: str | None = None,
     *,
     lost: Sequence[str] = (),

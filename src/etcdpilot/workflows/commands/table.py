@@ -18,7 +18,7 @@ from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.commands import changes
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 Builder = Callable[..., Change | AbstractAsyncContextManager[Change]]
 
@@ -59,9 +59,7 @@ class NeedsCommandLine(SpecError):
     """The table has no change for a command as it is written."""
 
 
-def open_change(
-    command: Command, cluster: SelectedCluster | None
-) -> AbstractAsyncContextManager[Change]:
+def open_change(command: Command, cluster: Cluster | None) -> AbstractAsyncContextManager[Change]:
     """Return a block with the change that `command` makes. Its temporary files end with the block.
 
     `cluster` is None if etcdpilot does not manage the hosts. Raises NeedsCommandLine if the command

@@ -21,7 +21,7 @@ from etcdpilot.state.schedules import is_gone
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 SUBJECT = "this machine"
 REMEDY = "Bring each file to this machine, with mode 0600 if it has a secret. Or correct its path in the cluster file."
@@ -78,7 +78,7 @@ def naming_missing_files(wanted: ClusterSpec) -> Iterator[None]:
         raise
 
 
-def missing_state_text(chosen: SelectedCluster) -> Advice:
+def missing_state_text(chosen: Cluster) -> Advice:
     """Say how the state gets here, for a look that could not ask the hosts whose they are."""
     backup = chosen.wanted.backup
     taking_over = Remedy(

@@ -21,7 +21,7 @@ from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.spec.resources import PAUSED, VERSION, ResourceName
 from etcdpilot.state.directory import state_home
 from etcdpilot.workflows.context import cluster_file
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.state_places import state_of
 
 ETCD_CLUSTER = KubeKind(f"{GROUP}/{VERSION}", "EtcdCluster", "etcdclusters")
@@ -49,9 +49,7 @@ def find_resource(word: str) -> tuple[KubeApi, ResourceName, KubeObject]:
     return api, name, resource
 
 
-def select_resource(
-    word: str, warn: Callable[[str], None] | None
-) -> tuple[ResourceName, SelectedCluster]:
+def select_resource(word: str, warn: Callable[[str], None] | None) -> tuple[ResourceName, Cluster]:
     """For the command line. With `warn`, the last valid spec stands in for an invalid one."""
     api, name, resource = find_resource(word)
     server = hashlib.sha256(f"{api.server} {name.context}".encode()).hexdigest()[:12]
@@ -71,7 +69,7 @@ def last_valid_spec(resource: KubeObject) -> KubeObject:
 
 def cluster_in_force(
     resource: KubeObject, name: ResourceName, home: Path, tools_image: str
-) -> tuple[SelectedCluster, SpecError | None]:
+) -> tuple[Cluster, SpecError | None]:
     """If the spec of a built cluster is invalid, return the last valid one, and the error. Its
     changes count only if a member has taken them: they may be the mistake that was to be undone."""
     try:
@@ -88,9 +86,7 @@ def cluster_in_force(
         return cluster_of({**resource, "spec": spec}, name, home, tools_image), error
 
 
-def cluster_of(
-    resource: KubeObject, name: ResourceName, home: Path, tools_image: str
-) -> SelectedCluster:
+def cluster_of(resource: KubeObject, name: ResourceName, home: Path, tools_image: str) -> Cluster:
     """Write its cluster file below `home`. SpecError with the problems of its spec."""
     from etcdpilot.clusterfile.resource import file_text, invalid
 
@@ -108,7 +104,7 @@ def cluster_of(
     make_private_directory(folder, "The directory for the files of an EtcdCluster")
     write_private(path, text.encode())
     state_of(wanted, root)
-    return SelectedCluster(path, wanted, root, warnings)
+    return Cluster(path, wanted, root, warnings)
 
 
 def is_paused(resource: KubeObject) -> bool:

@@ -16,11 +16,11 @@ from etcdpilot.workflows.context import cluster_context
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.reports.names import NamesObservation
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 
 async def check_records(
-    chosen: SelectedCluster, domain: str | None
+    chosen: Cluster, domain: str | None
 ) -> tuple[NamesObservation, tuple[Finding, ...]]:
     """Look up the cluster's DNS discovery records from its hosts. Return them, and the findings.
 
@@ -37,7 +37,7 @@ async def check_records(
         )
 
 
-async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, seconds: float) -> None:
+async def wait_for(chosen: Cluster, spec: ClusterSpec, name: str, seconds: float) -> None:
     """Wait until the hosts of the present members find the SRV record of the new member `name`.
 
     `spec` is the cluster with that member. All hosts that answer must see the same records. Raises

@@ -62,7 +62,7 @@ from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 
 class Destroyed(Struct, frozen=True):
@@ -293,7 +293,7 @@ def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
 
 
 async def free_host(
-    chosen: SelectedCluster | None, cluster: str, host: str, dialog: Dialog
+    chosen: Cluster | None, cluster: str, host: str, dialog: Dialog
 ) -> Destroyed | None:
     """Remove from `host` what a former member of `cluster` has left there. None if that is nothing.
 

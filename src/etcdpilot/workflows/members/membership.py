@@ -32,9 +32,9 @@ from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluste
 from etcdpilot.workflows.change.purposes import machine_of, new_member, with_new_consumers
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import note_second_replacement
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members import external_members
 from etcdpilot.workflows.members.migrate import next_name
 
@@ -329,7 +329,7 @@ DEFAULT_PEER_PORT = 2380
 NO_MEMBER = "0"  # is replaced if only the pod is left, which may be on a lost node
 
 
-def name_of(name: str, cluster: SelectedCluster | None) -> str:
+def name_of(name: str, cluster: Cluster | None) -> str:
     """Return the member's name if `name` is its ID, as etcdctl prints it, and otherwise `name`."""
     if cluster is None or name in cluster.wanted.names:
         return name
@@ -385,7 +385,7 @@ def newcomer(
 
 
 def cluster_with(
-    chosen: SelectedCluster,
+    chosen: Cluster,
     name: str,
     host: str | None,
     client_port: int | None,

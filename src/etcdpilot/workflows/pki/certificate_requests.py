@@ -45,7 +45,7 @@ from etcdpilot.workflows.context import cluster_context
 if TYPE_CHECKING:
     from cryptography import x509
 
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
 
 WAS_MISSING = "it was missing"
 
@@ -362,7 +362,7 @@ def judged(
 
 
 async def request_certificates(
-    chosen: SelectedCluster, owners: tuple[str, ...], addresses: Addresses
+    chosen: Cluster, owners: tuple[str, ...], addresses: Addresses
 ) -> tuple[SigningRequest, ...]:
     now = datetime.now(UTC)
     with locked(StateFolder(chosen.state), "pki request", now) as state:
@@ -371,7 +371,7 @@ async def request_certificates(
 
 
 async def import_signed(
-    chosen: SelectedCluster, files: list[tuple[str, bytes]], ca: bytes | None, peer_ca: bytes | None
+    chosen: Cluster, files: list[tuple[str, bytes]], ca: bytes | None, peer_ca: bytes | None
 ) -> ImportedCertificates:
     now = datetime.now(UTC)
     with locked(StateFolder(chosen.state), "pki import", now) as state:
@@ -379,7 +379,7 @@ async def import_signed(
         return import_certificates(wanted, state, files, ca, peer_ca, now)
 
 
-async def with_present_addresses(chosen: SelectedCluster, state: LockedState) -> ClusterSpec:
+async def with_present_addresses(chosen: Cluster, state: LockedState) -> ClusterSpec:
     """The cluster with the present addresses of its members, which are recorded."""
     async with cluster_context.open_cluster(chosen.wanted, state, chosen.warnings) as context:
         state.keep_assumed()

@@ -26,10 +26,10 @@ from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.purposes import PendingEdits, edits_of_issuing, edits_of_rotation
+from etcdpilot.workflows.context.cluster import Cluster, need_credentials
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.machines import machines_in
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -161,7 +161,7 @@ def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
     return has_run and not has_authorities and wanted.issues_certificates
 
 
-def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClient:
+def issue_client(chosen: Cluster, options: ClientOptions) -> IssuedClient:
     """Issue a certificate for a client."""
     from etcdpilot.applying import clients
     from etcdpilot.applying.certificates import make_missing
@@ -232,7 +232,7 @@ async def left_out_hosts(context: ClusterContext) -> LeftUnhealthy | None:
     )
 
 
-def other_places(chosen: SelectedCluster, client: IssuedClient) -> list[IssuedClient]:
+def other_places(chosen: Cluster, client: IssuedClient) -> list[IssuedClient]:
     """List the certificates with the name of this client that are watched in other directories."""
     from etcdpilot.state.clients import issued_clients, place_of
 

@@ -23,8 +23,8 @@ from etcdpilot.state.journal import Journal
 from etcdpilot.state.lock import locked, user
 from etcdpilot.state.upkeep import TASKS, end_problems
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 RESTART = (
     "Patroni reads its certificate files again by itself. Restart kube-apiserver, flannel, CoreDNS, and other programs that "
@@ -33,7 +33,7 @@ RESTART = (
 
 
 def confirm_delivery(
-    chosen: SelectedCluster, name: str, directory: Path | None, fingerprint: str, *, in_place: bool
+    chosen: Cluster, name: str, directory: Path | None, fingerprint: str, *, in_place: bool
 ) -> IssuedClient:
     """Stop watching the certificates before the one with this fingerprint, or before the newest."""
 
@@ -50,7 +50,7 @@ def confirm_delivery(
     return client
 
 
-def forget_client(chosen: SelectedCluster, name: str, directory: Path | None) -> IssuedClient:
+def forget_client(chosen: Cluster, name: str, directory: Path | None) -> IssuedClient:
     """Stop renewing and watching the certificate of a client. Its files stay."""
     command = Command("pki forget {}", name)
     client = find_client(StateFolder(chosen.state), name, directory, command).record
@@ -107,7 +107,7 @@ def find_client(
 
 
 @contextmanager
-def changing_clients(chosen: SelectedCluster, command: str) -> Iterator[LockedState]:
+def changing_clients(chosen: Cluster, command: str) -> Iterator[LockedState]:
     """Lock the state. No host is changed, so the hosts are not locked."""
     with locked(StateFolder(chosen.state), command, SystemClock().now()) as state:
         before = watched_labels(state)

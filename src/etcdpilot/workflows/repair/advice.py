@@ -25,15 +25,15 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     from etcdpilot.workflows.doctor.status_verdict import Meanwhile
 
 GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 
 
 async def with_next_step(
-    cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
+    cluster: Cluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> Diagnosis:
     """Add to a bad diagnosis what `repair` would do next, and word its findings for that step.
 
@@ -92,7 +92,7 @@ def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
 
 
 async def advised_step(
-    cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
+    cluster: Cluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> NextStep | None:
     """Return what `repair` would do next, worded as advice, or None unless the diagnosis is bad.
 
@@ -128,7 +128,7 @@ async def advised_step(
     return ManualTask(cause, Remedy(cause.remedy))
 
 
-def has_mistake(cluster: SelectedCluster) -> bool:
+def has_mistake(cluster: Cluster) -> bool:
     """Tell whether the cluster file fails validation."""
     from etcdpilot.workflows.context.cluster_file import read_file
 
@@ -140,7 +140,7 @@ def has_mistake(cluster: SelectedCluster) -> bool:
 
 
 async def advised_status(
-    cluster: SelectedCluster, context: ClusterContext, meanwhile: Meanwhile = lambda status: None
+    cluster: Cluster, context: ClusterContext, meanwhile: Meanwhile = lambda status: None
 ) -> Status:
     """Return the status of a cluster, with the next step if it is unhealthy."""
     from etcdpilot.workflows.doctor.status_verdict import judged_cluster
@@ -155,7 +155,7 @@ async def advised_status(
 
 
 async def step_after(
-    error: EtcdpilotError, cluster: SelectedCluster, *, needs_start: bool
+    error: EtcdpilotError, cluster: Cluster, *, needs_start: bool
 ) -> NextStep | None:
     """Diagnose the cluster after a command has failed, and return its next step.
 

@@ -30,7 +30,7 @@ from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.workflows.change.interface import Change, Dialog
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.report import RepairReport
 
@@ -90,7 +90,7 @@ class ForeignCluster:
 class RepairUser(Protocol):
     """Is the terminal or the dashboard to `repair`: it prints and asks, and decides nothing."""
 
-    def select(self, file: str | None) -> AbstractContextManager[SelectedCluster | ForeignCluster]:
+    def select(self, file: str | None) -> AbstractContextManager[Cluster | ForeignCluster]:
         """Open the cluster that the user has selected, again for each round.
 
         After an adoption, `file` is the cluster file that it wrote.
@@ -117,7 +117,7 @@ class RepairUser(Protocol):
     def show_loss(self, loss: LossReport) -> None:
         """Show which writes would be lost, unless the same report was the last one shown."""
 
-    def show_restored(self, cluster: SelectedCluster) -> None:
+    def show_restored(self, cluster: Cluster) -> None:
         """Show the result of the restore that has just rebuilt this cluster."""
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:

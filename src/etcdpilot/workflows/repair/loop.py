@@ -60,7 +60,7 @@ from etcdpilot.model.rewording import (
     while_repairing,
 )
 from etcdpilot.state.store_patience import store_patience
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_uncompared
 from etcdpilot.workflows.repair.failed_probes import failed_probes
@@ -129,7 +129,7 @@ class RepairLoop:
             raise
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
-    def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
+    def is_done_after_round(self, cluster: Cluster | ForeignCluster) -> bool:
         """Diagnose once, then act or wait. Return True if nothing is left to repair.
 
         A member that is still starting is not taken for failed.
@@ -244,7 +244,7 @@ class RepairLoop:
             time.sleep(self.pause)
 
     async def look(
-        self, cluster: SelectedCluster | ForeignCluster
+        self, cluster: Cluster | ForeignCluster
     ) -> tuple[RepairPlatform, NextStep | None]:
         """Diagnose the cluster. Return its platform, and the next step or None if it is healthy."""
         run = self.run
@@ -487,7 +487,7 @@ def rules_out_other_moves(error: EtcdpilotError) -> bool:
     return is_declined or is_blocked or isinstance(error, LockLost)
 
 
-def continue_killed_repair(cluster: SelectedCluster | ForeignCluster, run: RepairRun) -> None:
+def continue_killed_repair(cluster: Cluster | ForeignCluster, run: RepairRun) -> None:
     """Add to this repair's summary what an earlier one did not live to print.
 
     That is the way back, and the losses and tasks of its restore, unless another one has followed.
@@ -501,14 +501,14 @@ def continue_killed_repair(cluster: SelectedCluster | ForeignCluster, run: Repai
             run.user.show_restored(cluster)
 
 
-def selection_key(cluster: SelectedCluster | ForeignCluster) -> str:
+def selection_key(cluster: Cluster | ForeignCluster) -> str:
     """Return a text that is the same for each command that selects the cluster in this way."""
     if isinstance(cluster, ForeignCluster):
         return cluster.selected_by
     return str(cluster.state.absolute())
 
 
-def adopted_file(cluster: SelectedCluster | ForeignCluster, diagnosis: Diagnosis) -> Path | None:
+def adopted_file(cluster: Cluster | ForeignCluster, diagnosis: Diagnosis) -> Path | None:
     """Return the cluster file that an earlier repair has written for these members."""
     if not diagnosis.evidence.installed:
         return None

@@ -28,8 +28,8 @@ from etcdpilot.workflows.change.operations import plan_from_inputs, with_trusted
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
 
@@ -46,7 +46,7 @@ def is_narrow(repair: Repair) -> bool:
 
 @asynccontextmanager
 async def open_cure(
-    repair: Repair, cluster: SelectedCluster, inputs: PlanningInput, picture: Picture
+    repair: Repair, cluster: Cluster, inputs: PlanningInput, picture: Picture
 ) -> AsyncIterator[Change]:
     """Provide the `Change` that makes a repair for a cluster file.
 

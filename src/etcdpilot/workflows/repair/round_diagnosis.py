@@ -12,7 +12,7 @@ from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.lost_hosts import left_out, record_returns, recorded_lost
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.doctor.past_data import note_losses
@@ -40,7 +40,7 @@ async def diagnose_foreign(
 
 
 async def find_own_step(
-    cluster: SelectedCluster, run: RepairRun, effort: Effort | None
+    cluster: Cluster, run: RepairRun, effort: Effort | None
 ) -> tuple[RepairPlatform, NextStep | None]:
     """Diagnose a cluster that has a cluster file, and return its platform and its next step.
 
@@ -61,7 +61,7 @@ async def find_own_step(
 
 
 async def open_and_find_step(
-    cluster: SelectedCluster, run: RepairRun, effort: Effort | None
+    cluster: Cluster, run: RepairRun, effort: Effort | None
 ) -> tuple[RepairPlatform, NextStep | None]:
     """Connect, diagnose, and choose the next step. Note in the report what the summary needs."""
     report = run.report

@@ -26,7 +26,7 @@ from etcdpilot.state.schedules import expects_backups
 from etcdpilot.state.store import standing_in
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS, read_copy
 from etcdpilot.workflows.context.backup_stores import store_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.shared_places import COPIED
 from etcdpilot.workflows.context.store_survey import survey_stores, with_key
 from etcdpilot.workflows.state import take_over
@@ -51,12 +51,12 @@ def knows_cluster(state: StateFolder) -> bool:
     return bool(unfinished(state) or (identity and identity.formed))
 
 
-def continues_without_state(cluster: SelectedCluster) -> bool:
+def continues_without_state(cluster: Cluster) -> bool:
     """An interrupted restore may have begun a new lineage, to which its own backup is foreign."""
     return is_founding(StateFolder(cluster.state))
 
 
-async def is_site_lost(cluster: SelectedCluster) -> bool:
+async def is_site_lost(cluster: Cluster) -> bool:
     """Tell whether the state is lost, and no host shows a member."""
     state = StateFolder(cluster.state)
     if not has_lost_shared_state(state) and knows_cluster(state):
@@ -64,7 +64,7 @@ async def is_site_lost(cluster: SelectedCluster) -> bool:
     return not await take_over.cluster_ids_on_hosts(cluster.wanted)
 
 
-async def has_import_for_empty_hosts(cluster: SelectedCluster) -> bool:
+async def has_import_for_empty_hosts(cluster: Cluster) -> bool:
     """Tell whether the state is an export that was only imported, and no host shows a member."""
     if not is_unused_import(StateFolder(cluster.state)):
         return False
@@ -72,7 +72,7 @@ async def has_import_for_empty_hosts(cluster: SelectedCluster) -> bool:
 
 
 async def has_only_old_export(
-    cluster: SelectedCluster, url: str | None, keys: Callable[[], tuple[str, ...]]
+    cluster: Cluster, url: str | None, keys: Callable[[], tuple[str, ...]]
 ) -> bool:
     """Tell whether no host shows a member, and the store knows later CAs or a later restore."""
     wanted, state = cluster.wanted, StateFolder(cluster.state)
@@ -99,7 +99,7 @@ async def has_only_old_export(
 class SiteState:
     """The state with which a lost site is restored. Nothing is written until `install`."""
 
-    cluster: SelectedCluster
+    cluster: Cluster
     request: StateRequest
     name: str = ""  # of the copy in the store; empty if none is used
     records: dict[str, bytes] = field(default_factory=dict, repr=False)
@@ -142,7 +142,7 @@ class SiteState:
 
 
 async def find_site_state(
-    cluster: SelectedCluster, request: StateRequest, url: str | None, *, replaces: bool = False
+    cluster: Cluster, request: StateRequest, url: str | None, *, replaces: bool = False
 ) -> SiteState:
     """Choose a copy, if there is one, and a key. `replaces`: also if this machine has a state."""
     site = SiteState(cluster, request)
@@ -171,7 +171,7 @@ async def find_site_state(
     return site
 
 
-def is_rehearsal(cluster: SelectedCluster) -> bool:
+def is_rehearsal(cluster: Cluster) -> bool:
     """Tell whether `restore --rehearse` has built this cluster."""
     return is_rehearsed(cluster.wanted, StateFolder(cluster.state))
 
@@ -183,7 +183,7 @@ def is_rehearsed(wanted: ClusterSpec, state: StateFolder) -> bool:
     return bool(read_only) and (not own or open_store(own).url in read_only)
 
 
-async def stores_of_rehearsal(cluster: SelectedCluster, url: str | None) -> tuple[str, ...]:
+async def stores_of_rehearsal(cluster: Cluster, url: str | None) -> tuple[str, ...]:
     """Return their URLs. Refused if the rehearsal could touch what the real cluster uses."""
     wanted = cluster.wanted
     if is_rehearsal(cluster):
@@ -206,7 +206,7 @@ async def stores_of_rehearsal(cluster: SelectedCluster, url: str | None) -> tupl
 
 
 async def warn_of_other_cas(
-    cluster: SelectedCluster, store: SnapshotStore, word: str, again: Command, tell: Teller
+    cluster: Cluster, store: SnapshotStore, word: str, again: Command, tell: Teller
 ) -> None:
     """Say how to get the CAs too, if a restore is from another cluster whose state is stored."""
     wanted = cluster.wanted
@@ -222,7 +222,7 @@ async def warn_of_other_cas(
         tell(Remedy("  If that one was lost, restore it with its CAs:", Command("destroy"), again))
 
 
-def backup_task(cluster: SelectedCluster) -> Remedy:
+def backup_task(cluster: Cluster) -> Remedy:
     """Ask for a backup after a restore or recovery, if this cluster has any, or should."""
     state = StateFolder(cluster.state)
     has_backups = expects_backups(cluster.wanted, state) or predates_restore(state)
@@ -231,7 +231,7 @@ def backup_task(cluster: SelectedCluster) -> Remedy:
     return "If this is the data that you want, back it up: " + Command("backup save")
 
 
-def closing_advice(cluster: SelectedCluster) -> Remedy:
+def closing_advice(cluster: Cluster) -> Remedy:
     """Say what the stores need after a restore."""
     if is_rehearsal(cluster):
         return Remedy(

@@ -44,13 +44,13 @@ from etcdpilot.state.upkeep import ACCEPTED, HISTORY, NOTICES, PROPOSALS, TASKS
 from etcdpilot.state.users import password_record
 from etcdpilot.state.vault import BEGUN, Vault, VaultSight
 from etcdpilot.workflows.change.edited_file import replace_text
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.shared_places import records_of
 
 COMMAND = "state share"
 
 
-def shared_records(chosen: SelectedCluster) -> RecordVault:
+def shared_records(chosen: Cluster) -> RecordVault:
     """SpecError if the cluster file names no store."""
     if chosen.wanted.pods is not None:
         raise SpecError(
@@ -70,7 +70,7 @@ def shared_records(chosen: SelectedCluster) -> RecordVault:
     return records_of(chosen.wanted, chosen.state)
 
 
-def share(chosen: SelectedCluster, agree: Callable[[SharingPlan], None]) -> SharingPlan:
+def share(chosen: Cluster, agree: Callable[[SharingPlan], None]) -> SharingPlan:
     """`agree` returns if the user does. After an interruption, running it again continues."""
     store, text, now = shared_records(chosen), read_text(chosen.file), SystemClock().now()
     vault = store.vault

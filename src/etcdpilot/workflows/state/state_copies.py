@@ -16,8 +16,8 @@ from etcdpilot.state.export import export_state, import_state, opened_export, ve
 from etcdpilot.state.lock import locked
 from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import FRESH_IMPORT, IDENTITY
+from etcdpilot.workflows.context.cluster import Cluster, need_credentials
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
 SHORTEST = 16
 
@@ -32,7 +32,7 @@ def long_enough(said: str) -> str:
     return said
 
 
-def export_to(chosen: SelectedCluster, path: Path, passphrase: Callable[[], str]) -> None:
+def export_to(chosen: Cluster, path: Path, passphrase: Callable[[], str]) -> None:
     if path.exists():
         raise SpecError(
             f"{path} is already there.",
@@ -57,7 +57,7 @@ def writing_for_user(path: Path) -> Iterator[None]:
         raise SpecError(f"{path} cannot be written.", why=f"{error.strerror}.") from error
 
 
-def import_from(chosen: SelectedCluster, source: str, passphrase: Callable[[], str]) -> Path | None:
+def import_from(chosen: Cluster, source: str, passphrase: Callable[[], str]) -> Path | None:
     """Returns where the earlier files are now, if there were any."""
     if Path(source).is_dir():
         from etcdpilot.state.set_aside import read_set_aside

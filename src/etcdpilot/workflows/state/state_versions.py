@@ -18,7 +18,7 @@ from etcdpilot.state.records import NEVER_REVERTED
 from etcdpilot.state.shared_document import SharedDocument, records_in
 from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.vault import Vault, VaultSight, name_of
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.state.share import shared_records, with_entry
 
 REPAIRED = (
@@ -31,7 +31,7 @@ REPAIRED = (
 HISTORY = Remedy("To see the versions that are kept:", Command("state history"))
 
 
-def kept_versions(chosen: SelectedCluster) -> tuple[StateVersion, ...]:
+def kept_versions(chosen: Cluster) -> tuple[StateVersion, ...]:
     """The oldest first. The last is the present one, or the one that would replace it."""
     vault = shared_records(chosen).vault
     newest = newest_intact(vault, vault.look())
@@ -62,7 +62,7 @@ def newest_intact(vault: Vault, sight: VaultSight) -> SharedDocument:
 
 
 def revert(
-    chosen: SelectedCluster, number: int | None, agree: Callable[[RevertPlan], None]
+    chosen: Cluster, number: int | None, agree: Callable[[RevertPlan], None]
 ) -> RevertPlan | None:
     """Write the records of an earlier version as a new one. Without a number: those of the newest
     intact one. None if there is nothing to do."""
@@ -128,7 +128,7 @@ def is_reverted(name: str) -> bool:
     return is_exported(name) and name not in {each.name for each in NEVER_REVERTED}
 
 
-def remove_records(chosen: SelectedCluster, names: Sequence[str], agree: Callable[[], None]) -> int:
+def remove_records(chosen: Cluster, names: Sequence[str], agree: Callable[[], None]) -> int:
     """Returns the number of the last version that has them."""
     store = shared_records(chosen)
     clock = SystemClock()

@@ -37,9 +37,9 @@ from etcdpilot.workflows.change.cluster_lock import hosts_locked, write_pending_
 from etcdpilot.workflows.change.generations import publish, supersede
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
+from etcdpilot.workflows.context.cluster import Cluster, require_records
 from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.missing_files import missing_files, missing_files_finding
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.state.records_from_hosts import (
     assume_identity,
     catch_up,
@@ -89,7 +89,7 @@ def require_local_files(
 
 
 async def fetch_state(
-    cluster: SelectedCluster, stores: Sequence[SnapshotStore], request: StateRequest
+    cluster: Cluster, stores: Sequence[SnapshotStore], request: StateRequest
 ) -> str:
     """Import the newest copy of the state, and return its name. `claim` follows."""
     wanted = cluster.wanted
@@ -132,7 +132,7 @@ def has_lost_shared_state(state: StateFolder, *, or_directory: bool = True) -> b
     return is_gone or problem.fault is StateFault.EMPTY
 
 
-def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> None:
+def share_again(cluster: Cluster, tell: Callable[[Advice], None]) -> None:
     """Re-create a lost shared state. Its signing key was lost too, so the cluster file changes."""
     if has_lost_shared_state(StateFolder(cluster.state)):
         shared_records(cluster).folder.write(BEGUN, b"")
@@ -140,7 +140,7 @@ def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> Non
             tell(f"! The shared state was re-created. Commit `state.signed-by` in {cluster.file}.")
 
 
-def require_no_shared_state(cluster: SelectedCluster) -> None:
+def require_no_shared_state(cluster: Cluster) -> None:
     """Refuse if there is one, or a last copy of it. A missing directory may be only unmounted."""
     state = StateFolder(cluster.state)
     has_copy = (state.root / LAST_COPY_FILE).exists()
@@ -163,7 +163,7 @@ def nothing_to_take_over(places: RecordPlaces) -> Refused:
     )
 
 
-def require_own_copy(chosen: SelectedCluster) -> None:
+def require_own_copy(chosen: Cluster) -> None:
     operation = StateFolder(chosen.state).read(IMPORTING)
     if operation is not None and operation.kind is OperationKind.IMPORT:
         raise refusal_by(operation, chosen.wanted.name).error
@@ -173,7 +173,7 @@ def require_own_copy(chosen: SelectedCluster) -> None:
         raise nothing_to_take_over(chosen.places)
 
 
-async def record_identity_of_pods(chosen: SelectedCluster) -> None:
+async def record_identity_of_pods(chosen: Cluster) -> None:
     """Begin a lost state again. Without CAs of its own, the members have all that it needs."""
     with locked(StateFolder(chosen.state), COMMAND, SystemClock().now()) as state:
         async with open_cluster(chosen.wanted, state) as opened:

@@ -11,7 +11,7 @@ from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import JobKind, installed_jobs, own_job, unit_name
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.timers import systemd_timer
 
 # For further clusters on this machine. The ports after the usual one are etcd's.
@@ -20,7 +20,7 @@ ANY_ADDRESS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # with the loopback address
 START_SECONDS = 120  # it examines the hosts before it listens
 
 
-def exporter_address(chosen: SelectedCluster, listen: str, *, is_wanted: bool) -> str:
+def exporter_address(chosen: Cluster, listen: str, *, is_wanted: bool) -> str:
     """Choose where the exporter listens: at `listen`, as before, or at a free port.
 
     The result is empty if it is neither installed nor wanted. Raises SpecError if `listen` cannot
@@ -46,7 +46,7 @@ def exporter_address(chosen: SelectedCluster, listen: str, *, is_wanted: bool) -
     raise SpecError("No port is free for the exporter.", remedy="Name an address with --listen.")
 
 
-def reached_at(chosen: SelectedCluster | None, given: str | None) -> str:
+def reached_at(chosen: Cluster | None, given: str | None) -> str:
     """Return where Prometheus finds the exporter: at the `given` address, or the installed one."""
     own = own_job(JobKind.EXPORT, StateFolder(chosen.state)) if chosen else None
     address = given or (own.listen if own else "") or EXPORTER
@@ -76,7 +76,7 @@ def obstacle_at(address: MemberUrl) -> str:
     return ""
 
 
-def export_job(chosen: SelectedCluster, upkeep: Job, address: str) -> Job:
+def export_job(chosen: Cluster, upkeep: Job, address: str) -> Job:
     """Describe the service, which has the user and the sandbox of the timer."""
     selecting = upkeep.command[: upkeep.command.index("--state") + 2]
     place = chosen.wanted.state.place if chosen.wanted.state else None

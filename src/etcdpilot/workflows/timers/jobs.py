@@ -18,7 +18,7 @@ from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import JobKind, is_gone, unit_name
 from etcdpilot.workflows.backup.backup_schedule import require_schedule
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.timer_folders import (
     client_folders,
     prometheus_folder,
@@ -31,7 +31,7 @@ from etcdpilot.workflows.timers.systemd_timer import CRON_PATH
 SCHEDULED_RUN = ("upkeep", "run", "--scheduled")
 
 
-def require_password_file(chosen: SelectedCluster) -> None:
+def require_password_file(chosen: Cluster) -> None:
     access = chosen.wanted.access
     if access is not None and access.user and not access.password_file:
         raise SpecError(
@@ -41,7 +41,7 @@ def require_password_file(chosen: SelectedCluster) -> None:
         )
 
 
-def require_named_kubernetes(chosen: SelectedCluster) -> None:
+def require_named_kubernetes(chosen: Cluster) -> None:
     """A timer has no $KUBECONFIG. And after a change of kubectl's current context, it would
     maintain and back up whatever has the same name in the other Kubernetes."""
     from etcdpilot.kube.kubeconfig import find_access
@@ -67,7 +67,7 @@ def require_named_kubernetes(chosen: SelectedCluster) -> None:
         )
 
 
-def require_login_program(chosen: SelectedCluster) -> None:
+def require_login_program(chosen: Cluster) -> None:
     """For cron. A timer of systemd is tried before it is installed."""
     from etcdpilot.kube.kubeconfig import find_access
 
@@ -82,7 +82,7 @@ def require_login_program(chosen: SelectedCluster) -> None:
         )
 
 
-def cron_text(chosen: SelectedCluster, job: Job) -> str:
+def cron_text(chosen: Cluster, job: Job) -> str:
     """With the settings of the store and the network that are in the environment now."""
     require_login_program(chosen)
     variables = store_variables(chosen.wanted, os.environ)
@@ -108,7 +108,7 @@ def cron_text(chosen: SelectedCluster, job: Job) -> str:
         raise SpecError(f"{error}.") from None
 
 
-def require_files_of_root(chosen: SelectedCluster, command: str) -> None:
+def require_files_of_root(chosen: Cluster, command: str) -> None:
     """Raise Refused if the timer, which runs as root, would not accept these files, or if another
     user can change etcdpilot. This command accepts both, because root has started it by hand."""
     for path in (chosen.file, chosen.state):
@@ -133,7 +133,7 @@ def require_files_of_root(chosen: SelectedCluster, command: str) -> None:
             )
 
 
-def as_user(chosen: SelectedCluster, user: str, command: str) -> Advice:
+def as_user(chosen: Cluster, user: str, command: str) -> Advice:
     return Remedy(
         "Give the state directory to the user who manages this cluster; the timer then runs as that user:",
         Command.shell("chown -R {} {}", user, chosen.state),
@@ -141,7 +141,7 @@ def as_user(chosen: SelectedCluster, user: str, command: str) -> Advice:
     )
 
 
-def writable(chosen: SelectedCluster) -> list[str]:
+def writable(chosen: Cluster) -> list[str]:
     """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
@@ -152,7 +152,7 @@ def writable(chosen: SelectedCluster) -> list[str]:
     return list(dict.fromkeys(folders))
 
 
-def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
+def upkeep_job(chosen: Cluster, schedule: str | None) -> Job:
     schedule = schedule or default_schedule(chosen.wanted)
     require_schedule(schedule)
     require_password_file(chosen)
@@ -173,7 +173,7 @@ def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
     )
 
 
-def stream_job(chosen: SelectedCluster, upkeep: Job) -> Job | None:
+def stream_job(chosen: Cluster, upkeep: Job) -> Job | None:
     """The service beside that timer, if the cluster file asks for it."""
     if chosen.wanted.backup is None or chosen.wanted.backup.stream is None:
         return None

@@ -17,7 +17,7 @@ from etcdpilot.rendering.schedule import Job
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.notify_memory import amend_memory, read_memory, remember_notify
 from etcdpilot.state.records import TIMER_RUNS
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import store_variables
 
@@ -27,7 +27,7 @@ class MessageTest(Struct, frozen=True):
     why: str = ""
 
 
-def try_new_notify(chosen: SelectedCluster, job: Job, *, cron: bool) -> MessageTest | None:
+def try_new_notify(chosen: Cluster, job: Job, *, cron: bool) -> MessageTest | None:
     """Send a test message, unless one was sent with the same settings."""
     remember_notify(chosen.state, chosen.file, chosen.wanted)
     memory = read_memory(chosen.state)
@@ -50,7 +50,7 @@ def settings_digest(way: NotifySpec, scheduler: str) -> str:
     return hashlib.sha256("\n".join(parts).encode()).hexdigest()
 
 
-def send_as_timer(chosen: SelectedCluster, job: Job, *, cron: bool) -> str:
+def send_as_timer(chosen: Cluster, job: Job, *, cron: bool) -> str:
     """Return why it failed, or nothing."""
     if owner := caller_in(chosen.state):  # the timer must read what root has just written
         give_to(owner, chosen.state)

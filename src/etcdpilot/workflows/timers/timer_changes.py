@@ -22,8 +22,8 @@ from etcdpilot.state.schedules import (
     own_job,
 )
 from etcdpilot.workflows.backup.backup_schedule import end_schedule_in
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.dry_run import end_if_dry
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.exporter_service import export_job, wait_until_listening
 from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job
@@ -50,7 +50,7 @@ class TimerChange(Struct, frozen=True):
     message_test: MessageTest | None = None  # None: none was due
 
 
-async def try_out(chosen: SelectedCluster, job: Job) -> str:
+async def try_out(chosen: Cluster, job: Job) -> str:
     """Run the checks of `upkeep run` as the timer would, and return what they print. Raises
     HostFailed if one fails. Call it without the lock: it creates directories for that user."""
     if job.user == "root":
@@ -62,7 +62,7 @@ async def try_out(chosen: SelectedCluster, job: Job) -> str:
 
 
 async def install_timer(
-    chosen: SelectedCluster, job: Job, *, cron: bool, exporter: str = ""
+    chosen: Cluster, job: Job, *, cron: bool, exporter: str = ""
 ) -> TimerChange:
     """Install the timer of `upkeep install`. It replaces a timer for backups alone.
 
@@ -89,7 +89,7 @@ async def install_timer(
     return done
 
 
-def dry_run_text(chosen: SelectedCluster, job: Job, cron_line: str, exporter: str) -> str:
+def dry_run_text(chosen: Cluster, job: Job, cron_line: str, exporter: str) -> str:
     if cron_line:
         return cron_line
     lines = [f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}"]
@@ -99,9 +99,7 @@ def dry_run_text(chosen: SelectedCluster, job: Job, cron_line: str, exporter: st
     return "\n".join(lines)
 
 
-def with_exporter(
-    done: TimerChange, chosen: SelectedCluster, upkeep: Job, address: str
-) -> TimerChange:
+def with_exporter(done: TimerChange, chosen: Cluster, upkeep: Job, address: str) -> TimerChange:
     """Install the service for `monitor export`, and start it."""
     job = export_job(chosen, upkeep, address)
     job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
@@ -111,7 +109,7 @@ def with_exporter(
     return replace(done, exporter=installed, exporter_address=address)
 
 
-def record_cron_line(chosen: SelectedCluster, state: StateFolder, line: str) -> TimerChange:
+def record_cron_line(chosen: Cluster, state: StateFolder, line: str) -> TimerChange:
     """Record the one line of this cluster, in place of an earlier one."""
     earlier = state.read(SCHEDULES).cron_line
     note_cron_line(state, line)
@@ -126,7 +124,7 @@ def remove_own(kind: JobKind, state: StateFolder) -> tuple[str, ...]:
     return systemd_timer.remove(job.unit) if job else ()
 
 
-def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> TimerChange:
+def with_recorder(done: TimerChange, chosen: Cluster, upkeep: Job) -> TimerChange:
     """Install or remove the service for `backup stream`, as the cluster file says."""
     if (job := stream_job(chosen, upkeep)) is None:
         return replace(done, recorder_removed=remove_own(JobKind.STREAM, StateFolder(chosen.state)))
@@ -135,7 +133,7 @@ def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> Ti
 
 
 async def remove_timer(
-    chosen: SelectedCluster, become_root: Callable[[], None], *, of_backups: bool
+    chosen: Cluster, become_root: Callable[[], None], *, of_backups: bool
 ) -> TimerChange:
     """Remove the timer for backups alone, or that of `upkeep install`, and expect no more runs."""
     kind = JobKind.BACKUP if of_backups else JobKind.UPKEEP

@@ -9,11 +9,11 @@ from etcdpilot.model.reports.maintenance import UpkeepRecord
 from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 def current_problems(
-    state: StateFolder, diagnosis: Diagnosis, described: SelectedCluster | None = None
+    state: StateFolder, diagnosis: Diagnosis, described: Cluster | None = None
 ) -> ProblemList:
     """Update the recorded problems with a new diagnosis, in memory.
 

@@ -13,7 +13,7 @@ from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS, read_proposals
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.timers import TIMER_CODES, timer_findings
 
 
@@ -36,14 +36,12 @@ def overview_of(root: Path) -> UpkeepOverview:
     return UpkeepOverview(state.read(TASKS), read_proposals(state), state.read(ACCEPTED))
 
 
-def current_overview(chosen: SelectedCluster, now: datetime) -> UpkeepOverview:
+def current_overview(chosen: Cluster, now: datetime) -> UpkeepOverview:
     overview = overview_of(chosen.state)
     return replace(overview, record=with_timer_problems(overview.record, chosen, now))
 
 
-def with_timer_problems(
-    record: UpkeepRecord, chosen: SelectedCluster, now: datetime
-) -> UpkeepRecord:
+def with_timer_problems(record: UpkeepRecord, chosen: Cluster, now: datetime) -> UpkeepRecord:
     """Replace what is recorded about the timer by a new look: a dead one records nothing."""
     since = {each.key: each.since for each in record.open_problems}
     findings = timer_findings(chosen.wanted, chosen.state, now)

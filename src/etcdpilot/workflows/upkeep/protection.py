@@ -37,9 +37,9 @@ from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Dialog, Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import single_store
+from etcdpilot.workflows.context.cluster import Cluster, require_records
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 from etcdpilot.workflows.upkeep.access import write_to_stores
 from etcdpilot.workflows.upkeep.recovery_key import RecoveryKey, choose_key, require_safe_place
 
@@ -81,7 +81,7 @@ class BackupSetup(Struct, frozen=True):
         return self.wanted.backup
 
 
-def prepare(chosen: SelectedCluster, request: ProtectionRequest) -> BackupSetup:
+def prepare(chosen: Cluster, request: ProtectionRequest) -> BackupSetup:
     """Check all that needs neither the hosts nor the store. Writes nothing."""
     require_records(chosen, "No backups can be taken yet.")
     before = chosen.wanted.backup or BackupSpec("")
@@ -195,14 +195,14 @@ def listed_keys(text: str, name: str) -> tuple[str, ...]:
     return (keys,) if isinstance(keys, str) else tuple(keys)
 
 
-async def check_remotely(chosen: SelectedCluster, protection: BackupSetup) -> None:
+async def check_remotely(chosen: Cluster, protection: BackupSetup) -> None:
     """Raise what the edit would be refused for, or why the store cannot be read. Writes nothing."""
     await files_in(single_store(protection.wanted, chosen.state), f"{chosen.wanted.name}/")
     if chosen.wanted.has_hosts:
         require_no_refusals(await preview(chosen.file, chosen.state, editing(protection, "")))
 
 
-async def protect(chosen: SelectedCluster, protection: BackupSetup, dialog: Dialog) -> None:
+async def protect(chosen: Cluster, protection: BackupSetup, dialog: Dialog) -> None:
     """Try the store, and then write the key and the cluster file.
 
     The hosts record the edit, so that an older cluster file cannot take the encryption back.

@@ -31,7 +31,7 @@ from etcdpilot.workflows.upkeep.notifications import send
 from etcdpilot.workflows.upkeep.sender import Sender
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 KEY = "timer"
@@ -40,7 +40,7 @@ LONGEST_RUN = timedelta(hours=6)  # then systemd would end it
 DIAGNOSIS_SECONDS = 300
 
 
-def before_run(chosen: SelectedCluster) -> None:
+def before_run(chosen: Cluster) -> None:
     remember_notify(chosen.state, chosen.file, chosen.wanted)
 
 

@@ -39,16 +39,16 @@ from etcdpilot.state.records import GENERATION
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.change.outdated_copies import is_tracked
 from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @dataclass(frozen=True)
 class RepairGoal:
     """Holds the cluster that a repair aims at: as it last ran, without unapplied edits."""
 
-    cluster: SelectedCluster
+    cluster: Cluster
     left: tuple[SettingChange, ...] = ()  # the edits of the cluster file that it leaves out
     inseparable: tuple[SettingChange, ...] = ()  # those whose former values are not recorded
 
@@ -59,7 +59,7 @@ class RepairGoal:
 
 
 def goal_of(
-    cluster: SelectedCluster,
+    cluster: Cluster,
     state: StateFolder,
     inputs: PlanningInput,
     displaced: Collection[str],

@@ -38,9 +38,9 @@ from etcdpilot.workflows.change.lost_members import probe_lost_members
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.outdated_copies import REVERT
 from etcdpilot.workflows.change.planning_input import look
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed, recorded_as_gone
@@ -63,7 +63,7 @@ MOST_REDIAGNOSES = 2  # the first may show that members have moved, which change
 
 @asynccontextmanager
 async def own_platform(
-    cluster: SelectedCluster,
+    cluster: Cluster,
     context: ClusterContext,
     diagnosis: Diagnosis,
     run: RepairRun | None = None,
@@ -258,8 +258,8 @@ def stops_of_returned(inputs: PlanningInput) -> Remedy:
 
 
 def without_ca_key(
-    cluster: SelectedCluster, cause: Finding, error: EtcdpilotError, run: RepairRun
-) -> SelectedCluster:
+    cluster: Cluster, cause: Finding, error: EtcdpilotError, run: RepairRun
+) -> Cluster:
     """Ask whether the CA key of an adopted cluster is lost, and write that into its cluster file.
 
     Return the cluster as the edited file describes it. Without a "yes", the question raises

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
-class SelectedCluster(Struct, frozen=True):
+class Cluster(Struct, frozen=True):
     """A cluster file with its contents and its state directory."""
 
     file: Path
@@ -42,7 +42,7 @@ def lacks_state(wanted: ClusterSpec, root: Path) -> bool:
     return wanted.has_hosts and wanted.adopted is None and StateFolder(root).identity() is None
 
 
-def require_records(chosen: SelectedCluster, impossible: str) -> None:
+def require_records(chosen: Cluster, impossible: str) -> None:
     """Raise SpecError if this machine has not built the cluster. `impossible` says what cannot be
     done without the records of it."""
     if lacks_state(chosen.wanted, chosen.state):
@@ -65,7 +65,7 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
         )
 
 
-def need_credentials(chosen: SelectedCluster, command: str) -> None:
+def need_credentials(chosen: Cluster, command: str) -> None:
     """See `fetch_credentials`. Other clusters are spared its imports."""
     if chosen.wanted.adopted is not None:
         from etcdpilot.workflows.context.cluster_context import fetch_credentials
