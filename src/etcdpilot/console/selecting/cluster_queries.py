@@ -17,6 +17,7 @@ from etcdpilot.console.selecting.endpoints import (
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.reports.diagnosis import Depth
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -99,24 +100,27 @@ def look_at_cluster(
     call: Invocation, chosen: AnyCluster, *, compare_data: bool, deep: bool
 ) -> Look:
     effort = Effort.COMPLETE if compare_data or deep else None
+    depth = Depth.DEEP if deep else Depth.HOSTS
     if isinstance(chosen, ExternalCluster):
         config, name = chosen.config(), chosen.name
 
         async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
-            from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+            from etcdpilot.workflows.context.cluster_context import open_access
+            from etcdpilot.workflows.doctor.diagnose import diagnose
             from etcdpilot.workflows.repair.advice import with_external_step
 
-            found = await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)
+            async with open_access(config, name) as context:
+                found = await diagnose(context, depth, earlier, effort=effort)
             return await with_external_step(config, found)
 
         return from_outside
 
     async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
-        from etcdpilot.workflows.doctor import diagnose
+        from etcdpilot.workflows.doctor.diagnose import diagnose
 
         try:
             async with logged_in(chosen, call.external) as context:
-                found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+                found = await diagnose(context, depth, earlier, effort=effort)
                 if not found.is_bad:
                     return found
                 from etcdpilot.workflows.repair.advice import with_next_step

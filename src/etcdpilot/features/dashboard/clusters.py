@@ -28,6 +28,7 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
+from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
@@ -368,15 +369,12 @@ class WatchedCluster:
             self.undiagnosed = self.undiagnosed or unforeseen(error)
 
     async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
-        from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
-        from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+        from etcdpilot.workflows.doctor.diagnose import diagnose
 
+        diagnosis = await diagnose(context, Depth.HOSTS, self.diagnosis)
         if isinstance(self.chosen, ExternalCluster):
-            config = self.chosen.config()
-            diagnosis = await diagnose_external_cluster(config, self.name, self.diagnosis)
-            return await with_external_step(config, diagnosis)
+            return await with_external_step(self.chosen.config(), diagnosis)
         assert self.chosen is not None
-        diagnosis = await diagnose_cluster(context, self.diagnosis)
         return await with_next_step(self.chosen, context, diagnosis)
 
     async def _report(self) -> None:

@@ -35,18 +35,14 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import CertificateRow
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.doctor.diagnose import (
-    diagnose_cluster,
-    diagnose_members,
-)
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.doctor.timers import watched_timer
 from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.upkeep.current_problems import current_problems
@@ -114,11 +110,10 @@ class RepeatedLook:
         if isinstance(self.chosen, Cluster):
             chosen = select_cluster(str(self.chosen.file), str(self.chosen.state))
             async with logged_in(chosen, self.options) as context:
-                found = await diagnose_members(context, effort=Effort.COMPLETE)
+                found = await diagnose(context, Depth.METRICS, effort=Effort.COMPLETE)
         else:
-            found = await diagnose_external_cluster(
-                self.chosen.config(), self._name, self._full, effort=Effort.COMPLETE
-            )
+            async with cluster_context.open_access(self.chosen.config(), self._name) as context:
+                found = await diagnose(context, Depth.HOSTS, self._full, effort=Effort.COMPLETE)
         self._difference = self._difference.after(found)
         return bool(self._difference.equal)
 
@@ -127,9 +122,9 @@ class RepeatedLook:
         self.chosen = chosen
         async with logged_in(chosen, self.options) as context:
             if self._full is None or now - self._full.evidence.now >= HOSTS_EVERY:
-                self._full = found = await diagnose_cluster(context)
+                self._full = found = await diagnose(context, Depth.HOSTS)
             else:
-                quick = await diagnose_members(context)
+                quick = await diagnose(context, Depth.METRICS, effort=Effort.NONE)
                 found = with_findings_of_hosts(quick, self._full)
             await self._look_seldom(context, found, has_file=True)
         return found
@@ -140,7 +135,8 @@ class RepeatedLook:
                 current = select_cluster(str(old.file), str(old.state), needs_hosts=False)
                 self.chosen = replace(chosen, described=current)
         config = chosen.config()
-        self._full = found = await diagnose_external_cluster(config, self._name, self._full)
+        async with cluster_context.open_access(config, self._name) as context:
+            self._full = found = await diagnose(context, Depth.HOSTS, self._full)
         if any(each.answers for each in found.evidence.members):
             self._name = found.evidence.name  # members that are all down do not tell it
             async with cluster_context.open_external(config, chosen.name, chosen.state) as context:

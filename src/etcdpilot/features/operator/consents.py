@@ -7,10 +7,11 @@ from functools import partial
 from msgspec import Struct
 
 from etcdpilot.model.findings import HealthQuestion
+from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.prune import end_old_cluster
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.lost_writes import accept
 
 
@@ -24,7 +25,7 @@ class PendingConsent(Struct, frozen=True):
 async def consent_to_lost_writes(cluster: Cluster) -> PendingConsent | None:
     """Prepare `repair --accept-data-loss` for a cluster that works. None if it lacks no write."""
     async with cluster.open() as context:
-        diagnosis = await diagnose_cluster(context)
+        diagnosis = await diagnose(context, Depth.HOSTS)
     losses = [each for each in diagnosis.findings if each.denies is HealthQuestion.DATA]
     past = diagnosis.evidence.past
     if not losses or past is None:

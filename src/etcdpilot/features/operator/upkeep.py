@@ -10,7 +10,7 @@ from etcdpilot.features.operator.approval import digest_of
 from etcdpilot.features.operator.backup_status import write_backup_list
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
 from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,
     Outcome,
@@ -33,7 +33,7 @@ from etcdpilot.state.upkeep import HISTORY, TASKS
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.upkeep.maintenance import run_alone
 from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
@@ -125,7 +125,7 @@ class RoundUpkeep:
 
     async def diagnose(self) -> Diagnosis:
         async with self.cluster.open() as context:
-            return await diagnose_cluster(context)
+            return await diagnose(context, Depth.HOSTS)
 
     def show(self, result: TaskResult) -> None:
         self.report.on_progress()

@@ -97,6 +97,7 @@ class ClusterContext:
     compared_voters: ComparedVoters | None = None  # from the gate to the steps, for one plan
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
+    access: ClientConfig | None = None  # the way to a cluster of which we have no records
 
     @property
     def identity(self) -> Identity:
@@ -274,6 +275,7 @@ async def open_external(
             connection,
             external_identity=Identity(wanted.name, "", known, ids, formed=True),
             installed=config.installed,
+            access=config,
         )
         try:
             yield context
@@ -284,6 +286,22 @@ async def open_external(
                 error.advice, manager_of(config.installed), newest.where if newest else ""
             )
             raise
+
+
+@asynccontextmanager
+async def open_access(
+    config: ClientConfig, name: str = "", root: Path | None = None
+) -> AsyncIterator[ClusterContext]:
+    """An external cluster whose members were not asked yet, so that none has to answer."""
+    from etcdpilot.model.spec.external import external_cluster
+    from etcdpilot.workflows.context.external import open_endpoints
+
+    wanted = external_cluster(name, ClientAccess(config.endpoints, user=config.user or ""), ())
+    state = StateFolder(root or root_without_file(""))
+    async with open_endpoints(config) as connection:
+        yield ClusterContext(
+            wanted, state, hosts_of(wanted), connection, installed=config.installed, access=config
+        )
 
 
 def keep_assumed(context: ClusterContext, command: str) -> None:

@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, standing, standings_of
 from etcdpilot.diagnosing.database.data import active_alarms, different_data, different_revisions
 from etcdpilot.diagnosing.members.hosts import short_of_space
 from etcdpilot.diagnosing.members.speed import election_witness
-from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.rules import diagnose as run_rules
 from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -28,7 +28,7 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     Consumer,
@@ -87,6 +87,42 @@ LOGIN_SECONDS = 5.0  # a report does not wait as long for a host as a change doe
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
+
+
+async def diagnose(
+    context: ClusterContext,
+    depth: Depth,
+    earlier: Diagnosis | None = None,
+    *,
+    effort: Effort | None = None,
+    is_for_repair: bool = False,
+) -> Diagnosis:
+    """Look at a cluster down to this depth, and judge what was seen."""
+    from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+
+    deep = depth is Depth.DEEP
+    if context.access is not None:
+        diagnosis = await diagnose_external_cluster(
+            context.access,
+            context.wanted.name,
+            earlier,
+            effort=effort,
+            deep=deep,
+            probes_ports=is_for_repair,
+            is_for_repair=is_for_repair,
+        )
+    elif depth < Depth.HOSTS:
+        diagnosis = await diagnose_members(context, effort=effort or Effort.NONE)
+    else:
+        diagnosis = await diagnose_cluster(
+            context,
+            earlier,
+            effort=effort,
+            deep=deep,
+            reads_volumes=is_for_repair and bool(effort),
+            is_for_repair=is_for_repair,
+        )
+    return replace(diagnosis, depth=depth)
 
 
 async def with_names_and_elections(
@@ -472,7 +508,7 @@ async def read_consumer_logins(
 
 def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
     """Judge the evidence: count the quorum, run all rules, and list what could not be checked."""
-    return Diagnosis(evidence, quorum_of(evidence), diagnose(evidence), tuple(gaps(evidence)))
+    return Diagnosis(evidence, quorum_of(evidence), run_rules(evidence), tuple(gaps(evidence)))
 
 
 def as_observation(

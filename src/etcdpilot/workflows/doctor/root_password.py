@@ -9,6 +9,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.user_steps import SetRootPassword
@@ -19,8 +20,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_record
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.planning_input import look
-from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext, open_access
+from etcdpilot.workflows.doctor.diagnose import diagnose
 
 
 def password_recovery(*, may_interrupt: bool) -> Change:
@@ -47,7 +48,8 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
 
     etcdpilot cannot set it there. See `password_refusal` for the cases.
     """
-    diagnosis = await diagnose_external_cluster(config)
+    async with open_access(config) as context:
+        diagnosis = await diagnose(context, Depth.HOSTS)
     return password_refusal(diagnosis.evidence)
 
 

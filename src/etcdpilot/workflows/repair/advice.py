@@ -19,6 +19,7 @@ from etcdpilot.model.next_step import (
     Repair,
     names_single_repair,
 )
+from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.model.step_wording import in_words_of_cause, worded_for
 
 if TYPE_CHECKING:
@@ -175,10 +176,10 @@ async def step_after(
             is_healthy = status.healthy and not names_single_repair(error.advice)
             if is_healthy or (status.is_missing and not isinstance(error, Refused)):
                 return None
-        from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+        from etcdpilot.workflows.doctor.diagnose import diagnose
 
         context.hosts.given_up = error.failed_logins
-        diagnosis = await diagnose_cluster(context, effort=Effort.NONE)
+        diagnosis = await diagnose(context, Depth.HOSTS, effort=Effort.NONE)
         needs_cluster = needs_start and not wanted.abilities.is_created_by_up
         if diagnosis.inputs is None or not (diagnosis.inputs.has_formed or needs_cluster):
             return None

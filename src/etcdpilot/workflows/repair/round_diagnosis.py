@@ -7,14 +7,14 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import NextStep
 from etcdpilot.model.repair_picture import HostState, MemberPicture, Seat
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.lost_hosts import left_out, record_returns, recorded_lost
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.context.cluster_context import open_access
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform, without_ca_key
@@ -28,15 +28,11 @@ async def diagnose_foreign(
 
     If its database is full and all voters are up, also measure what a compaction would free.
     """
-    diagnosis = await diagnose_external_cluster(
-        cluster.config, cluster.name, effort=effort, probes_ports=True, is_for_repair=True
-    )
-    if not can_be_measured(diagnosis):
-        return diagnosis
-    from etcdpilot.workflows.context.external import open_endpoints
-
-    async with open_endpoints(cluster.config) as connection:
-        return await with_space_forecast(diagnosis, connection, run)
+    async with open_access(cluster.config, cluster.name) as context:
+        diagnosis = await diagnose(context, Depth.HOSTS, effort=effort, is_for_repair=True)
+        if not can_be_measured(diagnosis):
+            return diagnosis
+        return await with_space_forecast(diagnosis, context.connection, run)
 
 
 async def find_own_step(
@@ -68,9 +64,7 @@ async def open_and_find_step(
     async with cluster.open() as context:
         run.user.log_in(context.connection)
         await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
-        diagnosis = await diagnose_cluster(
-            context, effort=effort, reads_volumes=bool(effort), is_for_repair=True
-        )
+        diagnosis = await diagnose(context, Depth.HOSTS, effort=effort, is_for_repair=True)
         note_losses(diagnosis.evidence, context.state)
         async with own_platform(cluster, context, diagnosis, run, effort) as platform:
             report.edits = (*platform.goal.left, *platform.goal.inseparable)

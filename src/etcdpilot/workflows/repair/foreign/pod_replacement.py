@@ -4,8 +4,10 @@ from etcdpilot.diagnosing.pods.pod_faults import HAS_VOLUME, advisers_of
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.planning.repair.table import moves
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.context.cluster_context import open_access
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of
@@ -19,7 +21,8 @@ async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> boo
     if a rejoin is not safe now.
     """
     assert cluster.pods is not None
-    diagnosis = await diagnose_external_cluster(cluster.config, cluster.name)
+    async with open_access(cluster.config, cluster.name) as context:
+        diagnosis = await diagnose(context, Depth.HOSTS)
     pods = {adviser.pod.member: adviser for adviser in advisers_of(diagnosis.evidence)}
     if name not in pods or pods[name].pod.condition not in HAS_VOLUME:
         return False

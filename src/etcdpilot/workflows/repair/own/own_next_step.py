@@ -20,7 +20,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_state
@@ -41,7 +41,7 @@ from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed, recorded_as_gone
 from etcdpilot.workflows.repair.next_step import next_step
@@ -89,8 +89,8 @@ async def own_platform(
             if run is not None:
                 run.user.log_in(context.connection)
                 await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
-            diagnosis = await diagnose_cluster(
-                context, effort=effort, reads_volumes=bool(effort), is_for_repair=run is not None
+            diagnosis = await diagnose(
+                context, Depth.HOSTS, effort=effort, is_for_repair=run is not None
             )
             inputs = await input_for_plans(context, diagnosis)
         if run is not None:
