@@ -25,10 +25,10 @@ from etcdpilot.console.selecting.endpoints import (
     logged_in,
 )
 from etcdpilot.console.text import clean
+from etcdpilot.diagnosing import rules
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.database.data import digests_in, quota_of
 from etcdpilot.diagnosing.database.forecast import forecast_from
-from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.errors import EtcdpilotError
@@ -171,7 +171,7 @@ def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:
     members = replace(
         full.evidence, hosts=(), desired=None, findings=(), consumers=(), probes=(), room=()
     )
-    from_members = {each.rule for each in (*diagnose(members), *found.findings)}
+    from_members = {each.rule for each in (*rules.diagnose(members), *found.findings)}
     more = (each for each in full.findings if each.rule not in from_members)
     findings = sorted((*found.findings, *more), key=lambda each: each.severity.rank)
     evidence = replace(found.evidence, desired=full.evidence.desired)

@@ -20,7 +20,13 @@ from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
 from etcdpilot.model.spec.bootstrap import with_settled
-from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery, MemberSpec
+from etcdpilot.model.spec.cluster import (
+    ClientAccess,
+    ClusterSpec,
+    Discovery,
+    MemberSpec,
+    RosterEntry,
+)
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.operations import OperationKind
@@ -296,7 +302,8 @@ async def open_access(
     from etcdpilot.model.spec.external import external_cluster
     from etcdpilot.workflows.context.external import open_endpoints
 
-    wanted = external_cluster(name, ClientAccess(config.endpoints, user=config.user or ""), ())
+    entries = tuple(RosterEntry(url, (), (url,)) for url in config.urls)
+    wanted = external_cluster(name, ClientAccess(config.endpoints, user=config.user or ""), entries)
     state = StateFolder(root or root_without_file(""))
     async with open_endpoints(config) as connection:
         yield ClusterContext(
