@@ -18,13 +18,19 @@ from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, shared
 from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.reports.progress import route_listener
-from etcdpilot.workflows.change.status import health_of_cluster
+from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.doctor import firewalls
 
 
+async def out_of_reach(context) -> set[str]:
+    """Name the members that cannot be asked from here, through no fault of the cluster."""
+    status = await status_of_cluster(context)
+    return {row.name for row in status.members if row.note and not row.errors}
+
+
 async def faults_of(chosen, external) -> list[str]:
-    ports = ()
+    ports, excused = (), set()
     if isinstance(chosen, ExternalCluster):
         config = chosen.config()
         async with open_members(config) as (_, connection):
@@ -33,10 +39,14 @@ async def faults_of(chosen, external) -> list[str]:
             ports = await firewalls.try_configured_ports(config.installed)
     else:
         async with logged_in(chosen, external) as context:
-            health = await health_of_cluster(context)
+            former = context.wanted.former_names
+            health = await prove(context.connection, nonce=secrets.token_hex(8), former=former)
+            if not health.healthy:
+                excused = await out_of_reach(context)
             if names := context.hosts.routes.around_closed_ports:
                 ports = await firewalls.try_behind_tunnels(context.hosts, names)
-    faults = [f"{each.title}: {each.why}" for each in health.proofs if not each.holds]
+    failed = [each for each in health.proofs if not each.holds and each.where not in excused]
+    faults = [f"{each.title}: {each.why}" for each in failed]
     blocked = blocked_client_ports(ports)
     return faults + [each.what for each in blocked if each.severity.is_bad]
 

@@ -34,7 +34,6 @@ from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.health import Health
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.rotation import Rotation
@@ -128,41 +127,6 @@ async def with_host_checks(names: list[str], status: Status, context: ClusterCon
         members=tuple(replace(row, state=now.word_for(row.name)) for row in status.members),
         inquiry=inquiry,
     )
-
-
-async def health_of_cluster(context: ClusterContext) -> Health:
-    """Verify that each voter answers reads, that a write works, and that all have the same data.
-
-    Members that cannot be reached one by one fail no check.
-    """
-    import secrets
-
-    from etcdpilot.applying.health import prove
-    from etcdpilot.model.reports.health import Health, Proof, ProofOf
-
-    wanted, connection = context.wanted, context.connection
-    health = await prove(connection, nonce=secrets.token_hex(8), former=wanted.former_names)
-    failed = any(each.what is ProofOf.READ and not each.holds for each in health.proofs)
-    if not failed and not any(each.is_entrance for each in connection.endpoints.values()):
-        return health
-    status = await look_at_status(wanted.roster, connection, remember_identity(context.identity))
-    standings = status.inquiry.standings if status.inquiry else {}
-    rows = {row.name: row for row in status.members if row.name in standings}
-    out_of_reach = tuple(
-        member
-        for member, row in rows.items()
-        if standings[member].is_out_of_reach and not row.errors
-    )
-    reads = {each.where: each for each in health.proofs if each.what is ProofOf.READ}
-    for name, row in rows.items():
-        if name in out_of_reach:
-            reads.pop(name, None)
-        elif row.errors and not (name in reads and reads[name].holds):
-            reads[name] = Proof(ProofOf.READ, name, False, f"{row.state}: {row.errors[0]}")
-    others = [each for each in health.proofs if each.what is not ProofOf.READ]
-    if out_of_reach and len(rows) - len(out_of_reach) < 2:  # nothing was compared
-        others = [each for each in others if each.what is not ProofOf.SAME_DATA]
-    return Health((*reads.values(), *others))
 
 
 NOTHING_RECORDED = RecordedState(token="", cluster_id="", member_ids=())

@@ -4,6 +4,7 @@ Every task uses the workflow of a command, with the same lock and the same safet
 that fails does not keep the others from running.
 """
 
+import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from copy import replace
@@ -11,6 +12,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.applying.health import is_shared, prove
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.backups.verification import judge, snapshot_named
 from etcdpilot.diagnosing.summary.upkeep_result import doctor_result
@@ -41,7 +43,6 @@ from etcdpilot.state.schedules import note_scheduled_run, note_scheduled_start
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.outdated_copies import is_tracked
-from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 from etcdpilot.workflows.doctor.past_data import note_losses
@@ -175,13 +176,19 @@ async def defragment(cluster: MaintainedCluster) -> TaskResult:
 async def compare_data(cluster: MaintainedCluster) -> TaskResult:
     """Members that do not answer are for `doctor` to report."""
     async with cluster.opened() as context:
-        health = await health_of_cluster(context)
+        connection, former = context.connection, context.wanted.former_names
+        health = await prove(connection, nonce=secrets.token_hex(8), former=former)
     found = next((each for each in health.proofs if each.what is ProofOf.SAME_DATA), None)
     if found is None:
         text = "No member answers reads."
         return TaskResult(Task.COMPARE, Outcome.WAITING, text, unchecked=(NOTHING_CHECKED,))
+    reads = [each for each in health.proofs if each.what is ProofOf.READ]
+    compared = [each for each in reads if each.holds and not is_shared(each.where, connection)]
+    has_all = len(compared) == len(reads)
+    if len(compared) < 2 and not has_all:
+        text = "Fewer than two members can be reached directly, so nothing was compared."
+        return TaskResult(Task.COMPARE, Outcome.WAITING, text, unchecked=(NOTHING_CHECKED,))
     # The member that differs may be the one that does not answer now.
-    has_all = all(each.holds for each in health.proofs if each.what is ProofOf.READ)
     if found.holds and not has_all and has_open_error(Task.COMPARE, cluster):
         text = "Those that answer have the same data, but not all members answer."
         return TaskResult(Task.COMPARE, Outcome.WAITING, text, unchecked=(NOTHING_CHECKED,))
