@@ -13,7 +13,6 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
 )
 from etcdpilot.diagnosing.database import backup_stream
-from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.diagnosing.members.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.code_names import (
@@ -32,7 +31,7 @@ from etcdpilot.model.facts import DRIFT, NOT_CREATED, Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec

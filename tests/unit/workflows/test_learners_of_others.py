@@ -7,8 +7,8 @@ import pytest
 
 from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REBUILD, Question, Repair
 from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Seat, ServiceState
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.own.own_moves import OwnMoves
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import inputs, status
 

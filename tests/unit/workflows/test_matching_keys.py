@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.diagnosing.database.data import differences_in
 from etcdpilot.model.etcd.comparison import TOO_LARGE, Effort, HashOfPresentKeys, LastRevision
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.workflows.change import matching_keys
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead, member
 

@@ -24,12 +24,12 @@ from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.restore_record import Programs
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import VolumeAction
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.rebuild import files
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, Chooser
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.workflows.repair.runs import unattended
 

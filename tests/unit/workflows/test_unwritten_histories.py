@@ -13,12 +13,12 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.foreign.foreign_next_step import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Chooser
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
 
 WRITTEN, EMPTY = DataCopy("old", "1", revision=9), DataCopy("new", "1", has_no_write=True)

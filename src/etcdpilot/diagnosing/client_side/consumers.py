@@ -4,11 +4,10 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.callers import client_urls
 from etcdpilot.diagnosing.cluster_state import members_of
-from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.state.client_addresses import place
 

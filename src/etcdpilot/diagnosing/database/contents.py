@@ -8,12 +8,13 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, statuses_of
-from etcdpilot.diagnosing.database.data import active_alarms, quota_of
+from etcdpilot.diagnosing.database.data import quota_of
 from etcdpilot.diagnosing.thresholds import QUOTA_NOTE
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import is_nearly_full
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import active_alarms
 from etcdpilot.model.reports.room import room_remedy, usage_text
 from etcdpilot.model.sentences import printable
 from etcdpilot.model.units import plural

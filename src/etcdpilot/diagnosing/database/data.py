@@ -9,7 +9,6 @@ from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     is_one_cluster,
-    members_of,
     metrics_of,
     replacement_advice,
     statuses_of,
@@ -18,28 +17,17 @@ from etcdpilot.diagnosing.wording.option_edits import with_places
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
-from etcdpilot.model.etcd.comparison import Difference, Digest, differences
+from etcdpilot.model.etcd.comparison import Difference
 from etcdpilot.model.etcd.space import is_worth_defragmenting
 from etcdpilot.model.facts import FRAGMENTED, FULL, Fix
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, known_values
-from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, active_alarms
+from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import plural, size
-
-
-def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
-    """Return the hash of each member's keys by name. Endpoints of no member are left out."""
-    return known_values((member.name, member.hash) for member in members_of(evidence))
-
-
-def differences_in(evidence: ClusterEvidence) -> Iterator[Difference]:
-    """Compare the members' hashes, and yield each difference with the groups that disagree."""
-    filled = {copy.name for copy in evidence.copies if copy.log.was_filled}
-    filled |= {each.name for each in evidence.members if each.entry and each.entry.is_learner}
-    return differences(digests_in(evidence), filled)
 
 
 def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -179,18 +167,6 @@ def long_history(evidence: ClusterEvidence) -> str:
                 f"{plural(metrics.keys, 'key')}{never}."
             )
     return ""
-
-
-def active_alarms(evidence: ClusterEvidence) -> tuple[Alarm, ...]:
-    """Return the active alarms: from the alarm list or, without a quorum, from the statuses."""
-    if isinstance(evidence.alarms, Known):
-        return evidence.alarms.value
-    alarms = []
-    for status in statuses_of(evidence).values():
-        for kind in AlarmType:
-            if any(kind.value in error for error in status.errors):
-                alarms.append(Alarm(status.member_id, kind))
-    return tuple(alarms)
 
 
 def alarmed_member(alarm: Alarm, evidence: ClusterEvidence) -> str:

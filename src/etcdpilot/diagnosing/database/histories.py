@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, serving_apart
-from etcdpilot.diagnosing.database.data import differences_in
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
@@ -291,21 +290,6 @@ def title_for_keeping(kept: History, histories: Sequence[History]) -> str:
     """Return the heading "To keep the data of …", which says if this history has all writes."""
     loss = ", which has all writes of the others" if has_all_writes(kept, histories) else ""
     return f"To keep the data of {names_in(kept)}{loss}:"
-
-
-def sides_of(evidence: ClusterEvidence) -> list[History]:
-    """Return the groups of members between whose data a person must choose, or nothing."""
-    histories = histories_of(evidence.copies)
-    if len(histories) > 1:
-        return histories
-    for difference in differences_in(evidence):
-        majority_first = sorted(difference.sides, key=lambda side: side[0] in difference.outliers)
-        sides = []
-        for names in majority_first:
-            sides.append(tuple(copy for copy in evidence.copies if copy.name in names))
-        if all(sides):
-            return sides
-    return []
 
 
 def steps_to_keep(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:

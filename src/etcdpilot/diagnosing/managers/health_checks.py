@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standings_of_voters
-from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.diagnosing.wording.option_edits import file_edits
 from etcdpilot.diagnosing.wording.restart_steps import with_edits
 from etcdpilot.model.advice import Advice
@@ -16,7 +15,7 @@ from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.redaction import redacted
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.spec.containers import Engine, EngineCheck
 from etcdpilot.model.state.installed import InstalledMember
 

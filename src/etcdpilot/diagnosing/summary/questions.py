@@ -10,7 +10,6 @@ from etcdpilot.diagnosing.cluster_state import (
     quorum_of,
     standings_of_voters,
 )
-from etcdpilot.diagnosing.database.data import active_alarms, digests_in
 from etcdpilot.diagnosing.database.member_snapshots import age_of, is_overdue
 from etcdpilot.diagnosing.database.past_data import data_answer
 from etcdpilot.diagnosing.summary.reach_answers import clients_answer, restart_answer
@@ -37,8 +36,9 @@ from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashCheck, HashResult
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Reply, against
+from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshot, SnapshotOrigin
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import described

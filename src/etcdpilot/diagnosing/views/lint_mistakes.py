@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.diagnosing.wording.option_edits import OF_PACKAGES
 from etcdpilot.lint.member_files import MemberFiles
@@ -25,6 +24,7 @@ from etcdpilot.model.etcd.etcd_options import BY_NAME, available, nearest
 from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.reports.evidence import active_alarms
 
 FATAL = (Correction.FLAG_AND_VARIABLE, Correction.LONG_DASH, Correction.BACKSLASH)
 TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other

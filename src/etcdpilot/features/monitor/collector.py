@@ -27,7 +27,7 @@ from etcdpilot.console.selecting.endpoints import (
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing import rules
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.database.data import digests_in, quota_of
+from etcdpilot.diagnosing.database.data import quota_of
 from etcdpilot.diagnosing.database.forecast import forecast_from
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.model.code_names import DIFFERENT_DATA
@@ -36,6 +36,7 @@ from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import CertificateRow
 from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
+from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size

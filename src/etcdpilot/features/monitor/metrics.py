@@ -10,10 +10,10 @@ from msgspec import Struct, field
 from prometheus_client.core import GaugeMetricFamily
 
 from etcdpilot.console.advice import shown
-from etcdpilot.diagnosing.database.data import active_alarms
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Severity
+from etcdpilot.model.reports.evidence import active_alarms
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.sentences import clean
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
@@ -25,7 +26,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from datetime import datetime
 
     from etcdpilot.model.addresses import MemberUrl
-    from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
+    from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
     from etcdpilot.model.etcd.comparison import Digest
     from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
@@ -440,3 +441,16 @@ class ClusterEvidence(Struct, frozen=True):
     def host(self, member: str) -> HostEvidence | None:
         """Return the evidence about the host of this member of the cluster file, if any."""
         return next((host for host in self.hosts if host.name == member), None)
+
+
+def active_alarms(evidence: ClusterEvidence) -> tuple[Alarm, ...]:
+    """Return the active alarms: from the alarm list or, without a quorum, from the statuses."""
+    if isinstance(evidence.alarms, Known):
+        return evidence.alarms.value
+    alarms = []
+    statuses = (each.status.value for each in evidence.members if isinstance(each.status, Known))
+    for status in statuses:
+        for kind in AlarmType:
+            if any(kind.value in error for error in status.errors):
+                alarms.append(Alarm(status.member_id, kind))
+    return tuple(alarms)

@@ -3,9 +3,12 @@ etcd computes its IDs from the peer URLs and the token, and any new cluster has 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
+from etcdpilot.model.etcd.comparison import Difference, Digest, differences
+from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, may_have_forked
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.returned import BEFORE
@@ -160,3 +163,30 @@ def at_stake(copies: Sequence[DataCopy]) -> list[DataCopy]:
         return [copy for each in histories for copy in each]
     ids = [each[0].cluster_id for each in histories]
     return [each for each in copies if not each.url and ids.count(each.cluster_id) > 1]
+
+
+def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
+    """Return the hash of each member's keys by name. Endpoints of no member are left out."""
+    return known_values((member.name, member.hash) for member in evidence.members if member.entry)
+
+
+def differences_in(evidence: ClusterEvidence) -> Iterator[Difference]:
+    """Compare the members' hashes, and yield each difference with the groups that disagree."""
+    filled = {copy.name for copy in evidence.copies if copy.log.was_filled}
+    filled |= {each.name for each in evidence.members if each.entry and each.entry.is_learner}
+    return differences(digests_in(evidence), filled)
+
+
+def sides_of(evidence: ClusterEvidence) -> list[History]:
+    """Return the groups of members between whose data a person must choose, or nothing."""
+    histories = histories_of(evidence.copies)
+    if len(histories) > 1:
+        return histories
+    for difference in differences_in(evidence):
+        majority_first = sorted(difference.sides, key=lambda side: side[0] in difference.outliers)
+        sides = []
+        for names in majority_first:
+            sides.append(tuple(copy for copy in evidence.copies if copy.name in names))
+        if all(sides):
+            return sides
+    return []

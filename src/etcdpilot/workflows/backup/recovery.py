@@ -13,7 +13,6 @@ from functools import partial
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.database.histories import sides_of
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA
@@ -24,7 +23,7 @@ from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.given_up import sides_of_survivors
-from etcdpilot.model.reports.histories import History, contested
+from etcdpilot.model.reports.histories import History, contested, sides_of
 from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource

@@ -13,7 +13,7 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
-from etcdpilot.diagnosing.database.data import differences_in, different_data
+from etcdpilot.diagnosing.database.data import different_data
 from etcdpilot.diagnosing.database.histories import split_finding, steps_to_give_up, ways_to_choose
 from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
@@ -29,7 +29,7 @@ from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.given_up import given_up_beside
-from etcdpilot.model.reports.histories import History
+from etcdpilot.model.reports.histories import History, differences_in
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.member_steps import MoveLeader

@@ -9,7 +9,7 @@ from __future__ import annotations
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.database.data import choosing_a_side, differences_in
+from etcdpilot.diagnosing.database.data import choosing_a_side
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.knowledge import Known
@@ -17,6 +17,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.agreement import ComparedVoters, Voters, own_failures, unread_refusal
 from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import MoveLeader

@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing, standings_of_voters
-from etcdpilot.diagnosing.database.data import active_alarms, different_data, different_revisions
+from etcdpilot.diagnosing.database.data import different_data, different_revisions
 from etcdpilot.diagnosing.members.hosts import short_of_space
 from etcdpilot.diagnosing.members.speed import election_witness
 from etcdpilot.diagnosing.rules import diagnose as run_rules
@@ -36,6 +36,7 @@ from etcdpilot.model.reports.evidence import (
     HostEvidence,
     LivenessProbe,
     MemberEvidence,
+    active_alarms,
 )
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation

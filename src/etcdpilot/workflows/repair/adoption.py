@@ -29,6 +29,7 @@ from etcdpilot.model.state.adoptable import address_of, hosts_of
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import Former
+from etcdpilot.planning.repair.faults import faults_in
 from etcdpilot.state.directory import StateFolder, state_home, state_root
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, LEFT
@@ -36,7 +37,6 @@ from etcdpilot.workflows.backup.restore_plans import known_cluster_ids
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.machines import document_of
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.symptoms import faults_in
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.members.adopt import Adoption

@@ -103,8 +103,8 @@ async def advised_step(
     from etcdpilot.applying.ca_signer import require_signers
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
+    from etcdpilot.workflows.repair.next_step import task_for
     from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform
-    from etcdpilot.workflows.repair.symptoms import task_for
 
     if not diagnosis.is_bad:
         return None

@@ -59,6 +59,7 @@ from etcdpilot.model.rewording import (
     after_lost_lock,
     while_repairing,
 )
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.root_password import password_refusal
@@ -73,11 +74,11 @@ from etcdpilot.workflows.repair.next_step import (
     REBUILDS,
     is_about_loss,
     require_choice_honoured,
+    task_for,
 )
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.round_diagnosis import diagnose_foreign, find_own_step
 from etcdpilot.workflows.repair.space import COMMANDS as COMPACTIONS
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, task_for
 from etcdpilot.workflows.repair.unused_options import (
     has_rebuilt,
     require_hosts_placed,

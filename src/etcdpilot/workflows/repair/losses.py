@@ -8,7 +8,7 @@ from itertools import permutations
 from pathlib import Path
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
-from etcdpilot.diagnosing.database.histories import answering_copies, sides_of
+from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.faults.lost_data import data_faults
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -20,7 +20,7 @@ from etcdpilot.model.losses import CopyOrigin, DataTrouble, LossReport
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.histories import worth_offering
+from etcdpilot.model.reports.histories import sides_of, worth_offering
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import copy_of_source, restore_command_for, start_survey

@@ -5,12 +5,15 @@ from copy import replace
 from dataclasses import dataclass
 from itertools import chain
 
-from etcdpilot.diagnosing.database.data import comparing_sides, differences_in
-from etcdpilot.diagnosing.database.histories import sides_of, title_for_keeping, way_to_keep
+from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
+from etcdpilot.diagnosing.database.data import comparing_sides
+from etcdpilot.diagnosing.database.histories import title_for_keeping, way_to_keep
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, SPLIT_BRAIN
+from etcdpilot.model.code_names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, DISK_FAULT, SPLIT_BRAIN
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     REBUILD,
@@ -23,13 +26,14 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import as_shown
-from etcdpilot.model.reports.histories import summary_of, worth_offering
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.histories import differences_in, sides_of, summary_of, worth_offering
 from etcdpilot.model.sentences import listed
 from etcdpilot.observing.members.silent_members import without_waiting_again
+from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair.failed_probes import with_failed_probes
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.symptoms import cause_of, task_for
 
 ABOUT_HISTORIES = (DIFFERENT_CLUSTERS, SPLIT_BRAIN, DIFFERENT_DATA)
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
@@ -247,3 +251,23 @@ def is_about_loss(question: Question) -> bool:
     """
     rebuilds = any(repair.move.cure in REBUILDS for repair in repairs_in(question))
     return rebuilds or question.topic in (Topic.DATA_LOSS, Topic.HISTORY)
+
+
+def blocking_disk_fault(diagnosis: Diagnosis) -> Finding | None:
+    """Return the finding about a running member whose data no repair can judge, if there is one.
+
+    Either it runs on the directory below an unmounted disk, and serves the wrong data. Or only its
+    process has its data, and it refuses us.
+    """
+    faults = [finding for finding in diagnosis.findings if finding.rule == DISK_FAULT]
+    for member in failed_members(diagnosis.evidence):
+        if faults and (member.hides_only_copy or (member.works and member.examination.unmounted)):
+            return next((each for each in faults if each.where == member.name), faults[0])
+    return None
+
+
+def task_for(cause: Finding, error: EtcdpilotError) -> ManualTask:
+    """Turn the error that has stopped a repair into a task for a person, with its advice."""
+    # The other way out of a changed signer is a rotation, which needs a healthy cluster.
+    advice = SET_SIGNER_BACK if isinstance(error, SignerChanged) else error.advice
+    return ManualTask(cause, Remedy(error.what, error.why, advice), dict(error.facts))

@@ -6,7 +6,6 @@ from copy import replace
 from dataclasses import dataclass
 
 from etcdpilot.applying.versions import source_refusals
-from etcdpilot.diagnosing.database.data import differences_in
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError
@@ -15,6 +14,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.repair_picture import Cure, Picture, Seat
+from etcdpilot.model.reports.histories import differences_in
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.space_steps import DisarmCorrupt
 from etcdpilot.model.steps.steps import StartMembers, Step

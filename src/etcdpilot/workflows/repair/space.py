@@ -11,7 +11,7 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.database.data import active_alarms, quota_of
+from etcdpilot.diagnosing.database.data import quota_of
 from etcdpilot.diagnosing.printed_steps import with_judged_steps
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
@@ -22,7 +22,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.reports.contents import Contents
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.room import (
     COMPACT_ALL,
     DELETE_HISTORY,
@@ -33,9 +33,9 @@ from etcdpilot.model.reports.room import (
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.keys.key_history import oldest_revision
+from etcdpilot.planning.repair.faults import FULL
 from etcdpilot.workflows.repair.guesses import question_about_guess
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.symptoms import FULL
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient

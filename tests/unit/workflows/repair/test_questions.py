@@ -24,11 +24,11 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from etcdpilot.workflows.repair.next_step import next_step
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, member
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import M2, diagnosed, fault, outcome, picture

@@ -13,14 +13,10 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.symptoms import (
-    blocking_disk_fault,
-    blocks_rejoin,
-    cause_of,
-    cluster_symptoms,
-    member_symptoms,
-)
+from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+from etcdpilot.workflows.repair.symptoms import blocks_rejoin, cluster_symptoms, member_symptoms
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases

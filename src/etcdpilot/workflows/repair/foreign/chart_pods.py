@@ -35,6 +35,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.pods.pod_groups import workload_of
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
@@ -47,7 +48,7 @@ from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cluster_symptoms
+from etcdpilot.workflows.repair.symptoms import cluster_symptoms
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
 

@@ -28,6 +28,7 @@ from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
+from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.change.failed_starts import locate_member
@@ -40,7 +41,6 @@ from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivor
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
 from etcdpilot.workflows.repair.report import RepairReport
-from etcdpilot.workflows.repair.symptoms import cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 # $1 the name of a file that was sent.

@@ -15,11 +15,9 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NextStep, Repair
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.edited_members import after_edits
+from etcdpilot.planning.repair.faults import WITHOUT_CAUSE
 from etcdpilot.workflows.repair.guesses import question_about_guess
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
-from etcdpilot.workflows.repair.symptoms import (
-    WITHOUT_CAUSE,
-)
 
 JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
 

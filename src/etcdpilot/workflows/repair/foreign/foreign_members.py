@@ -53,6 +53,7 @@ from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.faults import FULL, INTERRUPTED, cause_of, denials_in
 from etcdpilot.workflows.change.execute import execute_external
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -87,12 +88,6 @@ from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, Repai
 from etcdpilot.workflows.repair.own_changes import disarming
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
 from etcdpilot.workflows.repair.space import ways_to_free_space
-from etcdpilot.workflows.repair.symptoms import (
-    FULL,
-    INTERRUPTED,
-    cause_of,
-    denials_in,
-)
 
 OF_CERTIFICATES = (
     TLS_PREFIX,

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from copy import replace
 from itertools import chain
 
-from etcdpilot.diagnosing.database.histories import sides_of
 from etcdpilot.diagnosing.pods.pod_faults import chart_advice
 from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.model.advice import Remedy
@@ -19,8 +18,9 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.histories import History
+from etcdpilot.model.reports.histories import History, sides_of
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
+from etcdpilot.planning.repair.faults import FULL, INTERRUPTED
 from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
 from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
@@ -31,8 +31,7 @@ from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
-from etcdpilot.workflows.repair.next_step import answers_in, next_step
-from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, blocking_disk_fault
+from etcdpilot.workflows.repair.next_step import answers_in, blocking_disk_fault, next_step
 
 UNKEPT_DATA = (EPHEMERAL_DATA, NO_PERSISTENT_VOLUME)
 VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}

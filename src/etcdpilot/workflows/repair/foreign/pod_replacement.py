@@ -5,12 +5,12 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.context.cluster_context import open_access
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
-from etcdpilot.workflows.repair.symptoms import cause_of
 
 
 async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> bool:

@@ -27,6 +27,7 @@ from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.planning.repair.classifier import may_recover
+from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.planning.repair.symptoms import (
     ClusterSymptoms,
     MemberSymptoms,
@@ -47,7 +48,6 @@ from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.files import look
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import SERVICES, RebuildSite
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"

@@ -18,6 +18,7 @@ from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Pict
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_place
 from etcdpilot.state.lock import locked
@@ -26,7 +27,6 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, open_ext
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
 from etcdpilot.workflows.repair.volume_change import follow, volumes_locked
 
 

@@ -56,8 +56,8 @@ from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
+from etcdpilot.planning.repair.faults import FULL, cause_of, denials_in, faults_in
 from etcdpilot.workflows.repair.space import ways_to_free_space
-from etcdpilot.workflows.repair.symptoms import FULL, cause_of, denials_in, faults_in
 
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",

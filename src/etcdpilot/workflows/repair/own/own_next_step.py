@@ -28,6 +28,7 @@ from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
@@ -44,19 +45,13 @@ from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed, recorded_as_gone
-from etcdpilot.workflows.repair.next_step import next_step
+from etcdpilot.workflows.repair.next_step import blocking_disk_fault, next_step, task_for
 from etcdpilot.workflows.repair.own.backups import recovery_on_old_host, with_best_backup
 from etcdpilot.workflows.repair.own.goal import RepairGoal, displaced_members, goal_of
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from etcdpilot.workflows.repair.own.own_moves import NEW_CA, OwnMoves
 from etcdpilot.workflows.repair.own.own_symptoms import own_symptoms
 from etcdpilot.workflows.repair.space import with_space_forecast
-from etcdpilot.workflows.repair.symptoms import (
-    INTERRUPTED,
-    blocking_disk_fault,
-    cause_of,
-    task_for,
-)
 
 MOST_REDIAGNOSES = 2  # the first may show that members have moved, which changes the goal
 

@@ -21,10 +21,11 @@ from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.planning.repair.faults import faults_in
 from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms, PlatformTraits
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, placement
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.symptoms import cluster_symptoms, faults_in, member_symptoms
+from etcdpilot.workflows.repair.symptoms import cluster_symptoms, member_symptoms
 
 
 def own_symptoms(

@@ -22,12 +22,12 @@ from etcdpilot.observing.members import leaderless
 from etcdpilot.observing.starts.data_copies import files_in, read_piece
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended
