@@ -22,7 +22,6 @@ from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.move_leader import move_leader_plan
-from etcdpilot.planning.commands.repairs import remove_learner_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
 from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.restore import restore_plan
@@ -31,6 +30,7 @@ from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.planning.commands.up import start_plan
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
+from etcdpilot.planning.repair.policy import remove_learner_plan
 from tests.unit.applying.sample_patroni import PATRONI
 from tests.unit.planning.tls_clusters import dark, running
 from tests.unit.workflows.sample_restore import restore_of

@@ -14,7 +14,6 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
-from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files import growing_logs
 from etcdpilot.model.advice import UNSELECTED, rendered
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
@@ -30,7 +29,6 @@ from etcdpilot.model.spec.upkeep_policy import (
     Action,
     AutomaticChange,
     ChangeHistory,
-    LastingProblem,
     MadeChange,
     TimeWindow,
     UpkeepPolicy,
@@ -46,7 +44,6 @@ from etcdpilot.model.steps.steps import (
     WriteFiles,
 )
 from etcdpilot.model.steps.user_steps import EnableAuthentication
-from etcdpilot.observing.members.member_pages import others_reach
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.planning.commands.maintenance import (
     default_schedule,
@@ -54,8 +51,8 @@ from etcdpilot.planning.commands.maintenance import (
     intervals,
     reason_to_wait,
 )
-from etcdpilot.planning.commands.repairs import other_changes, reason_to_look_again
 from etcdpilot.planning.commands.rotation import due_renewals_plan
+from etcdpilot.planning.repair.policy import other_changes, reason_to_look_again
 from etcdpilot.rendering.schedule import Job, service_text, timer_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
@@ -69,8 +66,8 @@ from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
 from etcdpilot.workflows.timers.systemd_timer import Installed
 from etcdpilot.workflows.timers.timer_changes import install_timer
-from etcdpilot.workflows.upkeep import maintenance, repairs
-from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
+from etcdpilot.workflows.upkeep import maintenance
+from etcdpilot.workflows.upkeep.unattended import Postponed, SpareUnusable, change_for
 from tests.support.states import writing
 from tests.unit.clusters import cluster
 from tests.unit.planning.tls_clusters import running
@@ -360,33 +357,6 @@ def test_a_problem_that_doctor_also_finds_is_shown_once() -> None:
 DEAD = tuple(AutomaticChange(Action.REPLACE, f"etcd-{number}", "8e9e") for number in (1, 2))
 
 
-@pytest.mark.parametrize("is_proposed", [False, True])
-async def test_two_dead_members_get_different_spare_hosts(
-    is_proposed: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    given: list[str] = []
-
-    async def look(_):
-        problems = tuple(LastingProblem(each, datetime.min, 9) for each in DEAD)
-        return ChangeHistory(problems=problems), True
-
-    async def change(_: object, made: AutomaticChange) -> tuple[None, list[str]]:
-        given.append(made.host)
-        if is_proposed:
-            raise Proposed("a change is proposed")
-        return None, []
-
-    monkeypatch.setattr(repairs, "look_for_problems", look)
-    monkeypatch.setattr(repairs, "change_unattended", change)
-    policy = UpkeepPolicy(spares=("10.0.0.8", "10.0.0.9"))
-    maintained = SimpleNamespace(
-        wanted=cluster(upkeep=policy), policy=policy, now=lambda: datetime.min + DAY
-    )
-    maintained.without_edits = lambda: maintained
-    await repairs.repair_problems(maintained)  # type: ignore[arg-type]
-    assert given == ["10.0.0.8", "10.0.0.9"]
-
-
 ON_HOSTS = """\
 name: prod
 etcd: {version: 3.6.17}
@@ -457,25 +427,6 @@ def test_an_interrupted_replacement_is_finished_by_apply(
     ):
         raise StalePlanError("The saved plan is out of date.")
     assert caught.value.remedy.endswith(f"etcdpilot {command}")
-
-
-async def test_a_member_is_not_replaced_while_distant_members_may_still_reach_it() -> None:
-    async def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await asyncio.sleep(1)
-        writer.write(b'HTTP/1.0 200 OK\r\n\r\netcd_network_active_peers{Remote="b"} 1\n')
-        writer.close()
-
-    server = await asyncio.start_server(answer, "127.0.0.1", 0)
-    connection = ClusterConnection(
-        {"a": f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"}, None
-    )
-    connection.distance = 1.0  # seconds to connect
-    async with server:
-        assert await others_reach(connection, "b", "b")
-        assert not await others_reach(connection, "c", "c")
-        connection.distance = 0.0
-        assert await others_reach(connection, "c", "c")  # the answer comes too late
-    assert not await others_reach(connection, "c", "c")  # without metrics, this is not known
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,9 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.observing.members.status import status_of
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.commands.repairs import other_changes
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
+from etcdpilot.planning.repair.policy import other_changes
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows.change.interface import CurrentFile
 from etcdpilot.workflows.context import cluster_file

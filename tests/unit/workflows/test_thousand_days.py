@@ -2,7 +2,7 @@
 
 Hosts die or restart, the database becomes full, a new member never starts, people work on the
 cluster, and runs are killed at any step. A person helps only if the maintenance asks for it. The
-real repairs and the real planner are used. No promise is broken at any step, and in the end the
+real rule table, policy and planner are used. No promise is broken at any step, and in the end the
 cluster is healthy, or a message says what a person has to do.
 """
 
@@ -26,9 +26,20 @@ import pytest
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry
-from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.model.reports.maintenance import Outcome, TaskResult
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
@@ -37,6 +48,8 @@ from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.up import is_housekeeping
+from etcdpilot.planning.repair.policy import automatic_change
+from etcdpilot.planning.repair.table import moves
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
 from etcdpilot.state.upkeep import HISTORY
@@ -44,6 +57,7 @@ from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context import machines
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -193,12 +207,36 @@ class World:
     async def opened(self) -> AsyncIterator[Any]:
         yield self.context()
 
+    def picture(self, inputs: PlanningInput) -> Picture:
+        """Sum the world up for the rule table, as the classifier does with a diagnosis."""
+        membership, members = inputs.observed.membership, []
+        for name in sorted(membership.names):
+            is_silent = name in inputs.observed.unreachable
+            works = membership.standing_of(name).works
+            host = HostState.SILENT if is_silent and not works else HostState.UP
+            service = ServiceState.WORKS if works else ServiceState.DOWN
+            seat = Seat.VOTER if name in membership.voters else Seat.LEARNER
+            members.append(MemberPicture(name, host, service, Data.SOUND, seat))
+        return Picture(tuple(members), membership.quorum.holds, is_full=bool(self.site.alarms))
+
+    def next_repair(self) -> tuple[Any, AutomaticChange | None]:
+        """Replaces the diagnosis of the task. The rule table and the policy are the real ones."""
+        inputs = self.site.inputs()
+        picture = self.picture(inputs)
+        move = next(moves(picture), None)
+        while move is not None and move.cure is Cure.ASK_HOST:
+            picture = picture.with_lost(move.members)
+            move = next(moves(picture))
+        step = move and Repair(None, Remedy(), move=move)  # type: ignore[arg-type]
+        diagnosis = SimpleNamespace(quorum=inputs.observed.membership.quorum, next_step=step)
+        unconnected = [entry.id for entry in self.site.entries]
+        return diagnosis, move and automatic_change(move, inputs, unconnected)
+
     # ---- the maintenance ----
 
     def maintained(self) -> MaintainedCluster:
         return MaintainedCluster(
-            self.site.wanted,
-            self.folder,
+            Cluster(self.folder / "cluster.yaml", self.site.wanted, self.folder, ()),
             self.change,
             self.opened,
             None,  # type: ignore[arg-type]
@@ -323,10 +361,10 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
     async def plan(_: object) -> Plan:
         return apply_plan(made[0].site.inputs())
 
-    async def others_reach(*_: object) -> bool:
-        return False
+    async def next_repair(_: object) -> Any:
+        return made[0].next_repair()
 
-    monkeypatch.setattr(repairs, "others_reach", others_reach)
+    monkeypatch.setattr(repairs, "next_repair", next_repair)
     monkeypatch.setattr(planning_input, "look", look)
     monkeypatch.setattr(operations, "plan", plan)
     monkeypatch.setattr("os.fsync", lambda _: None)

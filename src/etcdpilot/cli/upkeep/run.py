@@ -178,8 +178,7 @@ def maintained(chosen: Cluster, *, by_timer: bool = False) -> MaintainedCluster:
         return await find_diagnosis(Invocation(file, state), by_timer=by_timer)(None)
 
     return MaintainedCluster(
-        chosen.wanted,
-        chosen.state,
+        chosen,
         lambda change, dialog: endpoints.execute_on(found, change, dialog),
         lambda: endpoints.opened(found, external),
         diagnose,

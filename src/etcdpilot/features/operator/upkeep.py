@@ -76,7 +76,7 @@ class RoundUpkeep:
             self.show(result)
 
         maintained = MaintainedCluster(
-            cluster.wanted, cluster.state, self.change, cluster.open, self.diagnose, unforeseen
+            cluster, self.change, cluster.open, self.diagnose, unforeseen
         )
         await run_alone(maintained, frozenset(tasks), note, scheduled=False)
         if any(x.task is Task.TEST_RESTORE and x.outcome is not Outcome.WAITING for x in results):

@@ -20,9 +20,7 @@ from etcdpilot.model.reports.evidence import (
 )
 from etcdpilot.observing.members.client_paths import http_apis
 from etcdpilot.observing.members.member_status import (
-    ANSWER_SECONDS,
     LONGEST_SECONDS,
-    time_to_answer,
 )
 from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
@@ -110,20 +108,3 @@ async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
     options = command_line_options(words.value) if isinstance(words, Known) else {}
     given = options.get("quota-backend-bytes", "")
     return int(given) if given.isdecimal() else 0
-
-
-async def others_reach(connection: ClusterConnection, name: str, member_id: str) -> bool:
-    """Tell whether another member is connected to this one, or the others were too slow to say.
-
-    Then perhaps only this machine cannot reach it.
-    """
-    context, within = context_of(connection), time_to_answer(connection, ANSWER_SECONDS)
-    others = [endpoint for other, endpoint in connection.endpoints.items() if other != name]
-    began = time.monotonic()
-    pages = await asyncio.gather(*(page(other, "/metrics", context, within) for other in others))
-    too_slow = time.monotonic() - began >= within
-    metrics = [read_page(response, read_metrics) for response in pages]
-    shown = [each.value for each in metrics if isinstance(each, Known)]
-    if not shown:
-        return too_slow
-    return any(dict(each.connected).get(member_id, False) for each in shown)

@@ -1,10 +1,14 @@
-"""The task `repair` of the automatic maintenance."""
+"""The task `repair` of the maintenance: the next step of `doctor`, as far as the policy permits."""
 
 from copy import replace
 
+from etcdpilot.diagnosing.cluster_state import metrics_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge
-from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.next_step import USE_REPAIR, is_repairable
+from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.maintenance import (
     NOTHING_CHECKED,
     Outcome,
@@ -15,12 +19,12 @@ from etcdpilot.model.reports.maintenance import (
 )
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
-from etcdpilot.observing.members.member_pages import others_reach
-from etcdpilot.planning.commands.repairs import changes_to_make, find_problems, free_spares
-from etcdpilot.state.stopped_members import recorded_stops
+from etcdpilot.planning.repair.policy import automatic_change, changes_to_make, free_spares, move_of
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import with_retired
+from etcdpilot.workflows.doctor.diagnose import diagnose
+from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,
@@ -31,11 +35,11 @@ from etcdpilot.workflows.upkeep.unattended import (
 
 
 async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
-    """One after the other. Each is planned again from the state after the one before."""
-    history, has_quorum = await look_for_problems(cluster)
+    """Finish an interrupted replacement, and make, delay or propose the next repair."""
+    diagnosis, due = await next_repair(cluster)
+    history, has_quorum = note_problem(cluster, due), diagnosis.quorum.holds
     done, waiting, troubles = [], [], []
     unchecked = [] if has_quorum else [NOTHING_CHECKED]
-    used: set[str] = set()  # spare hosts that this run gives to members
     wanted = cluster.wanted
     if not wanted.abilities.retires_in_file:
         wanted = with_retired(wanted, cluster.state)
@@ -45,7 +49,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
             unchecked.append(SkippedCheck(change.key))
             continue
         try:
-            done += await repair(cluster, change, used)
+            done += await repair(cluster, change)
         except NotInCharge:
             raise
         except Proposed as error:
@@ -58,35 +62,59 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
     if not (has_quorum or done):
         outage = LeftUnhealthy("No quorum is seen from here.", remedy=USE_REPAIR)
         troubles.append(Trouble.of_error("quorum", outage))
-    text = "; ".join([*done, *waiting, *(each.what for each in troubles)]) or "nothing to repair"
+    text = "; ".join([*done, *waiting, *(each.what for each in troubles)])
+    if not text:
+        is_left = is_repairable(diagnosis.next_step)
+        text = "the next repair is left to a person" if is_left else "nothing to repair"
     if troubles:
         return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles), tuple(unchecked))
     outcome = Outcome.WAITING if waiting else Outcome.DONE
     return TaskResult(Task.REPAIR, outcome, text, unchecked=tuple(unchecked))
 
 
-async def look_for_problems(cluster: MaintainedCluster) -> tuple[ChangeHistory, bool]:
-    """Record what is wrong now, and drop outdated proposals. Also tell if there is a quorum."""
+async def next_repair(cluster: MaintainedCluster) -> tuple[Diagnosis, AutomaticChange | None]:
+    """Diagnose the cluster as it was last applied. Also return what the policy makes of its step.
+
+    No host is asked unless the members' answers show a fault.
+    """
     applied = cluster.without_edits()
-    moved = moved_members(applied.wanted, cluster.wanted)
     async with applied.opened() as context:
-        inputs = await planning_input.look(context)
-        found = [
-            problem
-            for problem in find_problems(inputs)
-            if problem.member not in dict(recorded_stops(context.state))
-            if problem.action is not Action.REPLACE or problem.member not in moved
-            if problem.action is not Action.REPLACE
-            or not await others_reach(context.connection, problem.member, problem.member_id)
-        ]
-    now = cluster.now()
+        diagnosis = await diagnose(context, Depth.GLANCE)
+        if not diagnosis.is_bad:
+            return diagnosis, None
+        diagnosis = await diagnose(context, Depth.HOSTS, effort=Effort.NONE)
+        if context.access is not None:
+            diagnosis = await with_external_step(context.access, diagnosis)
+        else:
+            diagnosis = await with_next_step(applied.chosen, context, diagnosis)
+        move = move_of(diagnosis.next_step)
+        if move is None:
+            return diagnosis, None
+        inputs = diagnosis.inputs or await planning_input.look(context)
+    change = automatic_change(move, inputs, unconnected_ids(diagnosis.evidence))
+    moved = moved_members(applied.wanted, cluster.wanted)
+    if change and change.action is Action.REPLACE and change.member in moved:
+        return diagnosis, None
+    return diagnosis, change
+
+
+def unconnected_ids(evidence: ClusterEvidence) -> set[int]:
+    """Return the IDs of the members to which the others' metrics show no connection."""
+    if not metrics_of(evidence):
+        return set()
+    return {x.entry.id for x in evidence.members if x.entry and not x.signs.is_connected}
+
+
+def note_problem(cluster: MaintainedCluster, due: AutomaticChange | None) -> ChangeHistory:
+    """Record since when this change is due, and drop the proposals of other repairs."""
+    now, found = cluster.now(), [due] if due else []
     history = cluster.state.read(HISTORY).recent(now).with_problems(found, now)
     cluster.state.note(HISTORY, history)
     keys = {change.key for change in found}
     for proposal in read_proposals(cluster.state):
         if proposal.change.action.is_repair and proposal.change.key not in keys:
             drop_proposal(cluster.state, proposal.change.key)
-    return history, inputs.observed.membership.quorum.holds
+    return history
 
 
 def moved_members(applied: ClusterSpec, edited: ClusterSpec) -> set[str]:
@@ -95,9 +123,8 @@ def moved_members(applied: ClusterSpec, edited: ClusterSpec) -> set[str]:
     return {member.name for member in applied.members if hosts.get(member.name) != member.host}
 
 
-async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[str]) -> list[str]:
-    """The steps. A member is replaced with the first spare host that can be reached. Adds this host
-    to `used`, also if the change is only proposed."""
+async def repair(cluster: MaintainedCluster, change: AutomaticChange) -> list[str]:
+    """Make a change, and return its steps. A member gets the first spare host that is usable."""
     if change.action is not Action.REPLACE or change.host:
         return (await change_unattended(cluster, change))[1]
     missing = HostFailed(
@@ -110,16 +137,10 @@ async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[
     )
     free_now = free_spares(cluster.without_edits().wanted, cluster.policy)
     for host in free_spares(cluster.wanted, cluster.policy):
-        if host in used or host not in free_now:
+        if host not in free_now:
             continue
         try:
-            _, steps = await change_unattended(cluster, replace(change, host=host))
+            return (await change_unattended(cluster, replace(change, host=host)))[1]
         except SpareUnusable as error:
             missing = error
-        except Proposed:
-            used.add(host)
-            raise
-        else:
-            used.add(host)
-            return steps
     raise missing

@@ -29,13 +29,13 @@ from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.maintenance import reason_to_wait
-from etcdpilot.planning.commands.repairs import (
-    find_problems,
+from etcdpilot.planning.commands.space import Worth
+from etcdpilot.planning.repair.policy import (
+    has_never_started,
     is_still_dead,
     other_changes,
     remove_learner_plan,
 )
-from etcdpilot.planning.commands.space import Worth
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
@@ -43,7 +43,7 @@ from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.change.applied_file import as_applied, keep_if_applied
 from etcdpilot.workflows.change.applied_retention import recorded_file
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
-from etcdpilot.workflows.context.cluster_context import open_cluster, with_retired
+from etcdpilot.workflows.context.cluster_context import with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.members.membership import assume_replacement
 from etcdpilot.workflows.pki import certificates
@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.change.interface import ChangeOutcome, Dialog
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 COMMAND = "upkeep run"
@@ -64,8 +65,7 @@ COMMAND = "upkeep run"
 class MaintainedCluster:
     """The cluster of a cluster file, and how to reach it: managed or external."""
 
-    wanted: ClusterSpec
-    root: Path  # the state directory
+    chosen: Cluster
     change: Callable[[Change, Dialog], Awaitable[ChangeOutcome]]
     opened: Callable[[], AbstractAsyncContextManager[ClusterContext]]
     diagnose: Callable[[], Awaitable[Diagnosis]]
@@ -74,6 +74,15 @@ class MaintainedCluster:
     selection: Selection = UNSELECTED  # for the commands in messages
     # what each change of the present task has left, if the cluster was not healthy then
     verdicts: list[ClusterFailed | None] = field(default_factory=list)
+
+    @property
+    def wanted(self) -> ClusterSpec:
+        return self.chosen.wanted
+
+    @property
+    def root(self) -> Path:
+        """Return the state directory."""
+        return self.chosen.state
 
     @property
     def policy(self) -> UpkeepPolicy:
@@ -93,7 +102,8 @@ class MaintainedCluster:
         applied = as_applied(self.wanted, self.state)
         if applied is self.wanted:
             return self
-        return replace(self, wanted=applied, opened=lambda: open_cluster(applied, self.root))
+        chosen = replace(self.chosen, wanted=applied)
+        return replace(self, chosen=chosen, opened=chosen.open)
 
 
 class Proposed(NamedRefusal):
@@ -247,10 +257,13 @@ def remove_learner(change: AutomaticChange) -> Change:
 
     async def plan(context: ClusterContext) -> Plan:
         inputs = await planning_input.look(context)
-        found = [each for each in find_problems(inputs) if each.key == change.key]
-        if not found and not context.done:
+        entry = inputs.entries.get(change.member)
+        is_listed = entry is not None and as_hex(entry.id) == change.member_id
+        if is_listed and has_never_started(change.member, inputs):
+            return remove_learner_plan(inputs, change)
+        if not context.done:
             raise Postponed(f"{change.member} has started, or was removed.")
-        return remove_learner_plan(inputs, found[0]) if found else plan_of(inputs)
+        return plan_of(inputs)
 
     return Change("apply", plan=plan, edit=edit, goal=Goal.KEEP_HEALTHY)
 

@@ -1,14 +1,17 @@
-"""Decides what the automatic maintenance repairs: full databases, learners that never started, and
-members whose hosts or volumes are gone."""
+"""Says what the timer and the operator may do of the move that the rule table has chosen.
 
-from collections.abc import Iterator
+The policy chooses no repair. It permits the move now, delays it, or leaves it to a person.
+"""
+
+from collections.abc import Collection, Iterator
 from datetime import datetime
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.member_refs import retired
+from etcdpilot.model.next_step import NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import (
     NEW_VOLUME,
@@ -27,27 +30,54 @@ from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.converge.members import clear
 
 LOOKS = 3  # in a row, before a member counts as dead: it may only be restarting each time
+# These give up the seat of a member that does not work.
+UNSEATING = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST)
 
 
-def find_problems(inputs: PlanningInput) -> Iterator[AutomaticChange]:
-    """What could be repaired. A full database comes first, because no member can change before."""
-    wanted, membership = inputs.wanted, inputs.observed.membership
-    if any(alarm.type is AlarmType.NOSPACE for alarm in inputs.observed.etcd.alarms):
-        yield AutomaticChange(Action.NOSPACE)
+def move_of(step: NextStep | None) -> Move | None:
+    """Return the move that a step makes, or would make if a silent host is gone for good.
+
+    Time can answer that question. Every other one is for a person.
+    """
+    if isinstance(step, Question) and step.topic is Topic.LOST_HOST:
+        step = next((each for each in step.answers if isinstance(each, Repair)), None)
+    return step.move if isinstance(step, Repair) else None
+
+
+def automatic_change(
+    move: Move, inputs: PlanningInput, unconnected: Collection[int]
+) -> AutomaticChange | None:
+    """Return what may be done of this move without a person, or None if it is left to one.
+
+    That is to free space, to remove a member that has never started, and to replace one whose host
+    or volume is gone. `unconnected` has the IDs of the members to which the others report no
+    connection: without that, perhaps only this machine cannot reach the host.
+    """
+    if move.cure is Cure.FREE_SPACE:
+        return AutomaticChange(Action.NOSPACE)
+    if move.cure not in UNSEATING or move.members[0] not in inputs.entries:
+        return None
+    name, wanted = move.members[0], inputs.wanted
+    entry = inputs.entries[name]
+    if has_never_started(name, inputs):
+        return AutomaticChange(Action.LEARNERS, name, as_hex(entry.id))
+    if (
+        name not in wanted.names
+        or inputs.observed.membership.state_of(name) is not MemberState.DOWN
+    ):
+        return None
     spare = NEW_VOLUME if wanted.abilities.provisions_volumes else ""
-    without_data = lost_data(inputs) if spare and membership.quorum.holds else {}
-    for name, entry in sorted(inputs.entries.items()):
-        state, member_id = membership.state_of(name), as_hex(entry.id)
-        replaces = name in wanted.names and wanted.member(name).retire
-        if state is MemberState.ADDED and not entry.name and not replaces:
-            yield AutomaticChange(Action.LEARNERS, name, member_id)
-        elif (
-            state is MemberState.DOWN
-            and membership.standing_of(name).is_gone
-            and name in wanted.names
-            and (name in inputs.observed.unreachable or name in without_data)
-        ):
-            yield AutomaticChange(Action.REPLACE, name, member_id, spare)
+    has_lost_host = name in inputs.observed.unreachable and entry.id in unconnected
+    if has_lost_host or (spare and name in lost_data(inputs)):
+        return AutomaticChange(Action.REPLACE, name, as_hex(entry.id), spare)
+    return None
+
+
+def has_never_started(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether a member was added and has never run, unless a replacement waits for it."""
+    replaces = name in inputs.wanted.names and inputs.wanted.member(name).retire
+    is_added = inputs.observed.membership.state_of(name) is MemberState.ADDED
+    return is_added and not inputs.entries[name].name and not replaces
 
 
 def interrupted_replacement(wanted: ClusterSpec, history: ChangeHistory) -> AutomaticChange | None:
