@@ -13,7 +13,7 @@ from functools import partial
 import click
 
 from etcdpilot.applying.health import prove
-from etcdpilot.console.selecting.endpoints import ExternalCluster, logged_in
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, shared
 from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
 from etcdpilot.model.errors import ClusterFailed, HostFailed
@@ -29,16 +29,16 @@ async def out_of_reach(context) -> set[str]:
     return {row.name for row in status.members if row.note and not row.errors}
 
 
-async def faults_of(chosen, external) -> list[str]:
+async def faults_of(chosen) -> list[str]:
     ports, excused = (), set()
-    if isinstance(chosen, ExternalCluster):
-        config = chosen.config()
+    if chosen.access:
+        config = chosen.config
         async with open_members(config) as (_, connection):
             health = await prove(connection, nonce=secrets.token_hex(8))
         if any(each.machine.login for each in config.installed):
             ports = await firewalls.try_configured_ports(config.installed)
     else:
-        async with logged_in(chosen, external) as context:
+        async with opened(chosen, as_it_serves=True) as context:
             former = context.wanted.former_names
             health = await prove(context.connection, nonce=secrets.token_hex(8), former=former)
             if not health.healthy:
@@ -56,7 +56,7 @@ async def faults_of(chosen, external) -> list[str]:
 def check(call) -> None:
     route_listener.set(partial(print, file=sys.stderr))
     try:
-        faults = asyncio.run(faults_of(call.choose_cluster(), call.external))
+        faults = asyncio.run(faults_of(call.choose_cluster()))
     except (ClusterFailed, HostFailed) as error:
         faults = [f"{error.what} {error.why}"]
     print("\n".join(faults) or "healthy")

@@ -8,7 +8,7 @@ from html import unescape
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ExternalCluster, opened
+from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
@@ -112,9 +112,9 @@ def on_the_dashboard(user):
     """The kind of its verdict, and its findings as text."""
 
     async def look():
-        (cluster,) = watched((), None, ExternalCluster(), News())
+        (cluster,) = watched((), None, ClusterOptions(), News())
         cluster.chosen = cluster.choose()
-        async with opened(cluster.chosen, cluster.external) as cluster.context:
+        async with opened(cluster.chosen) as cluster.context:
             cluster.status = await status_of_cluster(cluster.context)
             await cluster._diagnose()
         return verdict(cluster)[0], findings_view(cluster, changes=False)

@@ -43,7 +43,7 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     """
     from etcdpilot.console.advice import repeat_only_options, say
     from etcdpilot.console.results.adoption import adoption_text
-    from etcdpilot.console.selecting.endpoints import ExternalCluster
+    from etcdpilot.console.selecting.endpoints import ClusterOptions
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.initial_retention import with_retention
@@ -51,7 +51,7 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     repeat_only_options()
-    login, password = ExternalCluster(user=user).login()
+    login, password = ClusterOptions(user=user).login()
     asked = AdoptionOptions(user=login or "", password=password, etcd_dir=etcd_dir or "", **options)
     adoption = asyncio.run(describe(asked))
     text = with_retention(adoption.text, adoption.cluster.name, Path())

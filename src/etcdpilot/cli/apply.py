@@ -5,7 +5,6 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.changing.changes import change_cluster, confirm_removals, maintain
-from etcdpilot.console.selecting.endpoints import from_file
 from etcdpilot.console.selecting.invocation import (
     DIFF,
     EVENTS,
@@ -79,5 +78,4 @@ def apply_proposal(call: Invocation, plan: Plan, proposal: AutomaticChange) -> N
     """Carry out a plan that `upkeep run` has saved. Its cluster may be an external one."""
     cluster = call.select_cluster(needs_hosts=False)
     with applying_proposal(cluster, plan, proposal) as change:
-        target = from_file(str(cluster.file), str(cluster.state), call.external)
-        maintain(call, target, change)
+        maintain(call, cluster, change)

@@ -6,12 +6,14 @@ from typing import NoReturn
 
 import click
 
-from etcdpilot.console.selecting.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.selecting.endpoints import environment_of
 from etcdpilot.console.selecting.invocation import FILE, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.releases.etcdctl import find_etcdctl, leave_to_user
 from etcdpilot.workflows.clients.etcdctl import own_environment, run_etcdctl, takes_one_endpoint
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
@@ -21,8 +23,8 @@ def ctl(call: Invocation, arguments: tuple[str, ...]) -> None:
     """Run etcdctl with endpoints and certificates set: etcdpilot ctl -- get --prefix /"""
     refuse_other_selections(arguments)
     chosen = call.choose_cluster()
-    if isinstance(chosen, ExternalCluster):
-        run_on_external(chosen, arguments)
+    if chosen.access:
+        run_with_access(chosen, chosen.access, arguments)
     run_etcdctl(chosen, arguments)
 
 
@@ -42,8 +44,8 @@ def refuse_other_selections(arguments: tuple[str, ...]) -> None:
         )
 
 
-def run_on_external(chosen: ExternalCluster, arguments: tuple[str, ...]) -> NoReturn:
-    tool, settings = find_etcdctl(None), external_environment(chosen)
+def run_with_access(chosen: Cluster, access: ClientAccess, arguments: tuple[str, ...]) -> NoReturn:
+    tool, settings = find_etcdctl(None), environment_of(access)
     user, password = chosen.login()
     if user:
         settings["ETCDCTL_USER"] = f"{user}:{password}"

@@ -81,7 +81,7 @@ def destroy(
         confirm(context, meant)
 
     terminal = Terminal(ask, call.format, nothing)
-    destroyed = asyncio.run(workflow.destroy(chosen.file, chosen.state, frozenset(gone), terminal))
+    destroyed = asyncio.run(workflow.destroy(chosen, frozenset(gone), terminal))
     if destroyed is None:
         return
     if call.wants_json:

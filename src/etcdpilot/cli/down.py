@@ -51,7 +51,7 @@ def down(call: Invocation, name: str | None, meant: str | None) -> None:
     quiet = Terminal(
         lambda context, _: confirm_stop(context, meant), format_for(call), nothing=nothing
     )
-    outcome = asyncio.run(execute(chosen.file, chosen.state, change, quiet))
+    outcome = asyncio.run(execute(chosen, change, quiet))
     if call.wants_json:
         click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
     elif outcome.steps:

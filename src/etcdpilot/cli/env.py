@@ -8,10 +8,11 @@ import click
 
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.selecting.endpoints import environment_of, urls_of
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
 from etcdpilot.workflows.clients.client_settings import (
@@ -43,8 +44,8 @@ def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | No
         print_helm_values(call, consumer)
         return
     chosen = call.choose_cluster()
-    if isinstance(chosen, ExternalCluster):
-        print_external(chosen, consumer)
+    if chosen.access:
+        print_access(chosen, chosen.access, consumer)
         return
     if kubernetes is not None:
         warn_if_too_old(chosen, kubernetes)
@@ -80,28 +81,29 @@ def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | No
         click.echo(f"# etcdctl of this cluster's version: {tool}")
 
 
-def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
+def print_access(chosen: Cluster, given: ClientAccess, consumer: str | None) -> None:
     from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering import consumers
 
-    variables = external_environment(chosen)
+    variables = environment_of(given)
     if consumer is not None:
         paths = (variables.get(f"ETCDCTL_{name}", "") for name in ("CACERT", "CERT", "KEY"))
-        access = consumers.ConsumerAccess(chosen.urls, *paths)
+        urls = chosen.pods.config.endpoints if chosen.pods else urls_of(given)
+        access = consumers.ConsumerAccess(urls, *paths)
         for line in consumers.consumer_lines(Program(consumer), access):
             click.echo(line)
         if consumer == Program.APISIX.value:
             for step in consumers.first_steps(Program.APISIX, access):
                 say("# " + step)
         return
-    if chosen.in_pods is not None:
+    if chosen.pods is not None:
         from etcdpilot.workflows.context.over_pods import etcdctl_lines
 
-        click.echo("\n".join(etcdctl_lines(chosen.in_pods)))
+        click.echo("\n".join(etcdctl_lines(chosen.pods)))
         return
     for name, value in variables.items():
         click.echo(f"export {name}={shlex.quote(value)}")
-    if chosen.user:
+    if given.user:
         click.echo("# Export the password too, as ETCDCTL_PASSWORD.")
 
 

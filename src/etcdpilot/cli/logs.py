@@ -15,10 +15,11 @@ from msgspec.structs import asdict
 from etcdpilot.console import documents
 from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.completion import complete_members
-from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, opened, print_note
+from etcdpilot.console.selecting.endpoints import opened, print_note
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.sentences import clean
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.log_readers import LogReader
@@ -96,14 +97,14 @@ def parse_time(since: str) -> datetime | None:
 
 
 @asynccontextmanager
-async def reader_for(chosen: AnyCluster, member: str) -> AsyncIterator[LogReader]:
+async def reader_for(chosen: Cluster, member: str) -> AsyncIterator[LogReader]:
     """Asks no etcd: logs matter most when none answers."""
     from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
 
-    if isinstance(chosen, ExternalCluster):
-        yield installed_reader(replace(chosen, user=None).config().installed, member)
+    if not chosen.owns_configuration:
+        yield installed_reader(chosen.installed, member)
         return
-    async with opened(chosen, ExternalCluster()) as context:
+    async with opened(chosen.without_login()) as context:
         yield reader_of(context, member)
 
 

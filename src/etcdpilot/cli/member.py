@@ -18,12 +18,6 @@ from etcdpilot.console.groups import Verbs
 from etcdpilot.console.results import external_members as texts
 from etcdpilot.console.selecting.cluster_queries import look_at_status
 from etcdpilot.console.selecting.completion import complete_members
-from etcdpilot.console.selecting.endpoints import (
-    AnyCluster,
-    ExternalCluster,
-    execute_on,
-    if_managed,
-)
 from etcdpilot.console.selecting.invocation import (
     CHANGES,
     DRY_RUN,
@@ -39,7 +33,6 @@ from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
-from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.workflows.context.cluster import Cluster, require_records
 
 if TYPE_CHECKING:
@@ -58,7 +51,7 @@ def member() -> None:
 @shared(FILE, OUTPUT, ENDPOINTS)
 def list_(call: Invocation) -> None:
     """List the members with their IDs and URLs, and show which one leads."""
-    status = asyncio.run(look_at_status(call.choose_cluster(), call.external))
+    status = asyncio.run(look_at_status(call.choose_cluster()))
     rows = [
         (
             row.name,
@@ -104,8 +97,8 @@ def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **op
     from etcdpilot.workflows.members import membership
 
     chosen = call.choose_cluster()
-    change = changes.member_add(if_managed(chosen), name, host, **options)
-    if isinstance(chosen, Cluster):
+    change = changes.member_add(chosen, name, host, **options)
+    if chosen.owns_configuration:
         name, host, port = membership.newcomer(chosen.wanted, name, host)
         client_port, peer_port = options["client_port"], options["peer_port"] or port
         if isinstance(chosen.wanted.bootstrap, Discovery):
@@ -151,14 +144,13 @@ def remove(call: Invocation, name: str) -> None:
     from etcdpilot.workflows.members import membership
 
     chosen, name = choose_member(call, name)
-    change = changes.member_remove(if_managed(chosen), name)
-    again = membership.adding_again(chosen.wanted, name) if isinstance(chosen, Cluster) else None
-    if isinstance(chosen, Cluster) and chosen.wanted.abilities.follows_manager:
+    change = changes.member_remove(chosen, name)
+    again = membership.adding_again(chosen.wanted, name) if chosen.owns_configuration else None
+    if chosen.wanted.abilities.follows_manager:
         maintain(call, chosen, change)
         say(chosen.wanted.manager.after_removal(name).checked())
         return
-    manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
-    left_to_do = partial(texts.removed_text, name, manager=manager)
+    left_to_do = partial(texts.removed_text, name, manager=chosen.manager)
     change_members(call, chosen, change, left_to_do, (name,))
     if again is not None and call.prints_text:
         say(Remedy("Its certificates had extra names. To add it again with them:", again))
@@ -186,13 +178,13 @@ def replace(
     from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
-    if isinstance(chosen, ExternalCluster) and chosen.manager.owns_members and not place:
+    if chosen.pods and chosen.manager.owns_members and not place:
         from etcdpilot.console.repair.pod_replacement import replace_in_pods
 
         if replace_in_pods(call, chosen, name, tools_image):
             return
     change = changes.member_replace(
-        if_managed(chosen), name, place, allow_reduced_redundancy=reduced_redundancy
+        chosen, name, place, allow_reduced_redundancy=reduced_redundancy
     )
     change_members(call, chosen, change, partial(texts.replaced_text, name))
 
@@ -210,7 +202,7 @@ def update(call: Invocation, name: str, place: str) -> None:
     from etcdpilot.workflows.commands import changes
 
     chosen, name = choose_member(call, name)
-    change = changes.member_update(if_managed(chosen), name, place)
+    change = changes.member_update(chosen, name, place)
     change_members(call, chosen, change, partial(texts.moved_text, name))
 
 
@@ -229,10 +221,11 @@ def promote(call: Invocation) -> None:
 def move_leader(call: Invocation, name: str | None) -> None:
     """Transfer the leadership to NAME, or else to any other voter. Does not edit the cluster
     file."""
+    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import changes
 
     terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
-    asyncio.run(execute_on(call.choose_cluster(), changes.member_move_leader(name), terminal))
+    asyncio.run(execute(call.choose_cluster(), changes.member_move_leader(name), terminal))
 
 
 @member.command()
@@ -264,36 +257,37 @@ def start(call: Invocation, names: tuple[str, ...]) -> None:
 def managed_cluster(call: Invocation, command: str) -> Cluster:
     from etcdpilot.console.selecting.instead import instead_of
 
-    if isinstance(cluster := call.choose_cluster(), Cluster):
+    cluster = call.choose_cluster()
+    if cluster.owns_configuration:
         return cluster
     remedy = instead_of(command, cluster.manager, has_file=False)
     raise Refused("etcdpilot does not manage these hosts.", remedy=remedy, code="REF-010")
 
 
-def choose_member(call: Invocation, name: str) -> tuple[AnyCluster, str]:
+def choose_member(call: Invocation, name: str) -> tuple[Cluster, str]:
     """The cluster, and the name of the member, which the user may have given by its ID."""
     from etcdpilot.workflows.members.membership import name_of
 
     chosen = call.choose_cluster()
-    if isinstance(chosen, ExternalCluster):
-        return chosen, name  # only its members know their IDs
     require_records(chosen, UNKNOWN)
     return chosen, name_of(name, chosen)
 
 
 def change_members(
     call: Invocation,
-    chosen: AnyCluster,
+    chosen: Cluster,
     change: Change,
     left_to_do: Callable[[Status, int], str],
     removes: tuple[str, ...] = (),
 ) -> None:
     """`left_to_do`: on hosts that somebody else manages, by the status and the number of steps."""
-    if isinstance(chosen, Cluster):
+    from etcdpilot.workflows.change.execute import execute
+
+    if chosen.owns_configuration:
         change_cluster(call, chosen, change, confirm_removals(removes, yes=call.yes))
         return
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, skip_empty=True)
-    outcome = asyncio.run(execute_on(chosen, change, terminal))
+    outcome = asyncio.run(execute(chosen, change, terminal))
     if outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
         say(text)
     if outcome.status and not call.prints_text:

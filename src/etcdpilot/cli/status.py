@@ -9,7 +9,6 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.findings import status as looks
 from etcdpilot.console.selecting.cluster_queries import judge_status, run_check
-from etcdpilot.console.selecting.endpoints import AnyCluster
 from etcdpilot.console.selecting.invocation import (
     ENDPOINTS,
     FILE,
@@ -39,7 +38,7 @@ def status(call: Invocation) -> None:
             say(looks.members_text(found))
         is_shown = True
 
-    found = run_check(judge_status(chosen, call.external, show_members))
+    found = run_check(judge_status(chosen, show_members))
     if call.wants_json:
         from etcdpilot.console import documents
 
@@ -50,11 +49,11 @@ def status(call: Invocation) -> None:
     sys.exit(1 if found.is_bad else 0)
 
 
-def say_what_to_do(found: Status, chosen: AnyCluster) -> None:
+def say_what_to_do(found: Status, chosen: Cluster) -> None:
     from etcdpilot.workflows.change.status import unfinished_work
 
     reminders: Advice = looks.reminders_text(found)
-    if isinstance(chosen, Cluster) and is_without_state(found, chosen):
+    if is_without_state(found, chosen):
         from etcdpilot.workflows.context.missing_files import missing_state_text
 
         inputs = found.diagnosis.inputs if found.diagnosis else None
@@ -62,7 +61,7 @@ def say_what_to_do(found: Status, chosen: AnyCluster) -> None:
         reminders = "" if is_next_step else missing_state_text(chosen)
     for text in filter(None, (looks.findings_text(found), reminders)):
         say(text)
-    if isinstance(chosen, Cluster):
+    if chosen.owns_configuration:
         work = unfinished_work(chosen.state)
         if work.rotation is not None and not (work.destruction or work.restore):
             say("! " + work.rotation.reminder)

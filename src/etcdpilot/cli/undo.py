@@ -16,7 +16,7 @@ from etcdpilot.console.groups import OPENED_COPY, SPARES_KUBERNETES, flag, run_i
 from etcdpilot.console.habits import ShortName
 from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
@@ -75,7 +75,7 @@ def undo(
     if lists and (name or only_missing):
         raise click.UsageError("--list takes no name, and no --only-missing.")
     # The endpoints beside --data-dir are those of the cluster that gets the missing keys.
-    searched = replace(call, external=ExternalCluster()) if data_dir and only_missing else call
+    searched = replace(call, external=ClusterOptions()) if data_dir and only_missing else call
     if data_dir:
         repeat_only_options()
     history = history_of(searched, data_dir, wal_dir, tools_image)

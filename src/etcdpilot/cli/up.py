@@ -179,7 +179,7 @@ def bring_up(chosen: Cluster, etcd_text: str, shown: Format) -> None:
         click.echo(etcd_text)
     # Starting what is stopped needs no confirmation; nothing else is done.
     terminal = StartTerminal(lambda context, plan: None, shown)
-    outcome = asyncio.run(execute(chosen.file, chosen.state, changes.up(), terminal))
+    outcome = asyncio.run(execute(chosen, changes.up(), terminal))
     assert outcome.status is not None
     if shown is Format.NOTHING:
         click.echo(documents.dump(documents.status_document(outcome.status)))

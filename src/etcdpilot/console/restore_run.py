@@ -230,7 +230,7 @@ class RestoreRun:
                 ask_once()
 
         terminal = Terminal(ask, self.call.format)
-        asyncio.run(execute(cluster.file, cluster.state, cancelling(cluster.state), terminal))
+        asyncio.run(execute(cluster, cancelling(cluster.state), terminal))
         if self.call.prints_text:
             say(f"✓ The restore is cancelled. {cluster.wanted.name} has its data as before.")
 
@@ -303,14 +303,14 @@ class RestoreRun:
             terminal = RestorePrinter(question, screen=screen)
         change = restore.restoring(target.state, file, self.options, continues=continues)
         if self.site is not None and not self.call.dry_run:
-            await preview(target.file, target.state, change, terminal)
+            await preview(target, change, terminal)
             self.assumed_state.close()
             self.site.install()
             assert isinstance(terminal, Terminal)
             terminal = Agreed(terminal)
         beating = screen.heartbeat.beating(time.monotonic(), err=False)
         with beating if self.call.prints_text else nullcontext():
-            await execute(target.file, target.state, change, terminal)
+            await execute(target, change, terminal)
 
 
 def source_state(call: Invocation) -> Path | None:

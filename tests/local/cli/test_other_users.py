@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.clusterfile.write import LocalMember, local_file
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.files import permissions
 from etcdpilot.files.atomic_writes import ACL
 from etcdpilot.files.permissions import find_weakness, is_private_group, require_private
@@ -379,7 +379,7 @@ async def test_a_template_that_another_user_can_change_is_not_used(tmp_path: Pat
 def test_a_password_that_other_users_can_read_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "password"
     file.write_text("s3cret\n")
-    external = ExternalCluster(("127.0.0.1:1",), user="jo", password_file=str(file))
+    external = ClusterOptions(("127.0.0.1:1",), user="jo", password_file=str(file))
     file.chmod(0o600)
     assert external.login() == ("jo", "s3cret")
     file.chmod(0o644)

@@ -24,10 +24,12 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
 from etcdpilot.workflows.backup.stream import record
-from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
 from lab.support.local.raw_etcd import RawCluster
@@ -116,7 +118,7 @@ class Recorded:
         config = ClientConfig(tuple(self.cluster.endpoints))
         task = asyncio.create_task(
             record(
-                lambda: open_external(config, "prod", self.root),
+                lambda: open_prod(config, self.root),
                 chains_in(self.store, "prod", self.root),
                 self.root,
                 self.said.append,
@@ -179,3 +181,9 @@ async def eventually(condition: Callable[[], object], shown: object = "") -> Non
 async def recorded_cluster(cluster: RawCluster, folder: Path) -> AsyncIterator[Recorded]:
     async with cluster, CoreClient(cluster.endpoints, timeout=30) as client:
         yield Recorded(cluster, client, folder)
+
+
+def open_prod(config, root):
+    """Open the members as a cluster file with `kind: external` and the name prod would."""
+    wanted = external_cluster("prod", ClientAccess(config.endpoints))
+    return Cluster(root / "cluster.yaml", wanted, root).reached_by(config).open()

@@ -41,9 +41,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
 from etcdpilot.workflows.backup.backups import take_backup
 from etcdpilot.workflows.backup.prune import prune
-from etcdpilot.workflows.context.cluster_context import open_external
 from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries
-from tests.local.stream.helping import Recorded, eventually, recorded_cluster
+from tests.local.stream.helping import Recorded, eventually, open_prod, recorded_cluster
 
 pytestmark = pytest.mark.local
 LATEST = PastMoment()
@@ -67,7 +66,7 @@ async def tables_at(site: Recorded, moment: PastMoment) -> Tables:
 
 async def save(site: Recorded) -> str:
     config = ClientConfig(tuple(site.cluster.endpoints))
-    async with open_external(config, "prod", site.root) as context:
+    async with open_prod(config, site.root) as context:
         return (await take_backup(context, site.store, "", None, scheduled=True)).manifest.name
 
 

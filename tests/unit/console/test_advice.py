@@ -196,7 +196,7 @@ def test_a_suggested_command_has_the_options_that_complete_variables(folder, mon
         raise Refused("No.", remedy=Remedy(Command("doctor")), code="REF-002")
 
     (folder / "cluster.yaml").unlink()
-    monkeypatch.setattr("etcdpilot.console.selecting.endpoints.ExternalCluster.config", refuse)
+    monkeypatch.setattr("etcdpilot.workflows.context.external.config_of", refuse)
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
     error = error_of(["status", "--cacert", "x.db"], monkeypatch, capsys)
     assert error["commands"][0]["argv"] == ["etcdpilot", "doctor", "--cacert", "x.db"]
@@ -215,7 +215,7 @@ def test_a_suggested_command_has_the_login_but_not_its_password(folder, monkeypa
             "No.", remedy=Remedy(Command("status"), Command("kv get k", again=True)), code="REF-002"
         )
 
-    monkeypatch.setattr("etcdpilot.console.selecting.endpoints.ExternalCluster.config", refuse)
+    monkeypatch.setattr("etcdpilot.workflows.context.external.config_of", refuse)
     options = ["--endpoints", "127.0.0.1:1", "--cacert", "x.db", "--user"]
     error = error_of(["kv", "get", "k", *options, "root:secret"], monkeypatch, capsys)
     assert error["commands"][0]["argv"] == ["etcdpilot", "status", *options, "root"]

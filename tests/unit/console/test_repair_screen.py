@@ -140,16 +140,16 @@ def test_the_next_repair_shows_the_restore_of_a_killed_one_once(
     monkeypatch, tmp_path, last_id, is_shown
 ):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr("etcdpilot.workflows.repair.loop.selection_key", lambda _: "prod")
+    cluster = Mock(state=tmp_path)
     last = Mock(cluster_id=last_id)
     monkeypatch.setattr("etcdpilot.workflows.backup.restore.completed_restore", lambda _: last)
     killed, second, third = (Mock(report=RepairReport()) for _ in range(3))
-    continue_killed_repair(Mock(), killed)
+    continue_killed_repair(cluster, killed)
     killed.report.note_restore("c1")
 
-    continue_killed_repair(Mock(), second)
+    continue_killed_repair(cluster, second)
     second.report.note_shown()
-    continue_killed_repair(Mock(), third)
+    continue_killed_repair(cluster, third)
 
     shown = [run.user.show_restored.called for run in (killed, second, third)]
     assert shown == [False, is_shown, False]

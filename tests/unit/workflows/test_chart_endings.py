@@ -16,10 +16,11 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from tests.unit.pod_evidence import (
     CRASHED,
     KUBECTL,
@@ -31,7 +32,7 @@ from tests.unit.pod_evidence import (
     waiting,
 )
 
-CLUSTER = ForeignCluster(ClientConfig(()))
+CLUSTER = Cluster.at(ClientConfig(()))
 
 
 def diagnosis_of(evidence):

@@ -18,9 +18,10 @@ from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign import chart_pods
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported
 
@@ -45,7 +46,7 @@ async def step_with(volumes, copy, *options, dry_run=False, serving=SERVING):
     volumes.judged_copies = AsyncMock(return_value=judged((serving, copy)))
     findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
     diagnosis = Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings)
-    cluster = ForeignCluster(ClientConfig(()), pods=Mock(group=PodGroup("", ())))
+    cluster = replace(Cluster.at(ClientConfig(())), pods=Mock(group=PodGroup("", ())))
     run = RepairRun(Mock(), [*options], None, dry_run=dry_run)
     return (await foreign_next_step(cluster, diagnosis, run.attempts, run))[1]
 

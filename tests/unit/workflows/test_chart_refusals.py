@@ -59,13 +59,10 @@ def test_a_volume_that_a_killed_repair_has_blocked_is_read():
     assert needs_volumes(failing(replace(CRASHED, log=Known(log))), is_split=False)
 
 
-async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis(monkeypatch):
+async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis():
     rival = nullcontext(Mock(**{"identity.cluster_id": "another"}))
-    monkeypatch.setattr(
-        "etcdpilot.workflows.repair.foreign.volume_members.open_external", lambda _: rival
-    )
     platform = object.__new__(ChartMembers)
-    platform.cluster, platform.diagnosis = Mock(), Mock(evidence=failing(CRASHED))
+    platform.cluster, platform.diagnosis = Mock(open=lambda: rival), Mock(evidence=failing(CRASHED))
     with pytest.raises(StalePlanError):
         await platform.rejoin(Mock(move=Mock(members=("etcd-0",))), Mock())
 

@@ -23,6 +23,7 @@ from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.planning.commands import open_operations
 from etcdpilot.state.records import IDENTITY, Identity
@@ -33,6 +34,7 @@ from etcdpilot.workflows.commands.table import (
     open_change,
     option_parameters,
 )
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from tests.support.states import writing
 from tests.unit.planning import kubeadm_inputs
@@ -189,9 +191,10 @@ def test_a_command_that_the_table_cannot_read_is_left_to_the_command_line(line, 
 
 
 def test_an_external_cluster_has_only_the_changes_that_need_no_hosts():
-    assert from_table("member remove a", None)["command"] == "member remove a"
+    without_hosts = Cluster.without_file(ClientAccess(("127.0.0.1:1",)))
+    assert from_table("member remove a", without_hosts)["command"] == "member remove a"
     with pytest.raises(NeedsCommandLine):
-        from_table("restart", None)
+        from_table("restart", without_hosts)
 
 
 def test_the_table_loads_no_use_case_before_it_is_needed():

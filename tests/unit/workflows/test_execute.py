@@ -80,6 +80,10 @@ class LostLock:
         raise LockLost("This command has lost its lock.")
 
 
+def cluster_of(file: Path, root: Path) -> Cluster:
+    return Cluster(file, cluster_file.read_file(file)[0], root)
+
+
 def lose_lock(site: ClusterContext) -> None:
     site.lock = LostLock()  # type: ignore[assignment]
 
@@ -97,7 +101,9 @@ async def test_a_change_that_cannot_begin_records_nothing(
     if obstacle != "the lock was lost":
         monkeypatch.setattr(operations, "prepare", no_release)
     with pytest.raises(EtcdpilotError):
-        await execute(file, state, Change("upgrade 3.5.99", plan=planned, edit=edited), user)
+        await execute(
+            cluster_of(file, state), Change("upgrade 3.5.99", plan=planned, edit=edited), user
+        )
     assert file.read_text() == text
     assert not (state / "addresses.json").exists()
 
@@ -141,7 +147,9 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
     monkeypatch.setattr(operations, "apply", applied)
     monkeypatch.setattr(operations, "plan", plan)
     monkeypatch.setattr("etcdpilot.workflows.change.final_checks.status_of_cluster", status)
-    outcome = await execute(file, file.parent / "state", Change("apply", plan=plan), Agreeing())
+    outcome = await execute(
+        cluster_of(file, file.parent / "state"), Change("apply", plan=plan), Agreeing()
+    )
     if comes_back:
         require_complete(outcome)
     else:
@@ -200,7 +208,7 @@ async def test_the_next_run_forgets_a_replacement_that_was_complete_when_it_was_
         return None
 
     monkeypatch.setattr("etcdpilot.workflows.change.final_checks.status_of_cluster", status)
-    await execute(file, file.parent / "state", Change("apply", plan=plan), Agreeing())
+    await execute(cluster_of(file, file.parent / "state"), Change("apply", plan=plan), Agreeing())
     assert file.read_text() == text
 
 
@@ -251,11 +259,11 @@ async def test_all_stages_of_a_change_run_under_one_lock(file: Path) -> None:
 
     async def then(site: ClusterContext, outcome: ChangeOutcome) -> Change:
         with pytest.raises(Busy, match="migrate"):
-            await execute(file, root, Change("restart"), Agreeing())
+            await execute(cluster_of(file, root), Change("restart"), Agreeing())
         return Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY)
 
     change = Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
-    await execute(file, root, change, Agreeing())
+    await execute(cluster_of(file, root), change, Agreeing())
     assert len(locks) == 2 and locks[0] is locks[1]
 
 
@@ -275,7 +283,7 @@ async def test_a_declined_stage_records_nothing(file: Path) -> None:
 
     change = Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
     with pytest.raises(Refused):
-        await execute(file, root, change, Agreeing(answer))
+        await execute(cluster_of(file, root), change, Agreeing(answer))
     assert not answers and file.read_text() == text and not StateFolder(root).read(ADDRESSES)
 
 
@@ -291,7 +299,7 @@ async def test_between_the_phases_of_a_ca_rotation_the_message_says_what_clients
         ca_rotation, "progress_of", lambda *_: SimpleNamespace(behind=behind.pop(0))
     )
     rotation = CaRotation(show=lambda progress, asks: questions.append(asks))
-    await execute(file, file.parent / "state", rotation.stage(), Agreeing())
+    await execute(cluster_of(file, file.parent / "state"), rotation.stage(), Agreeing())
     assert questions == [True, False]
 
 
@@ -398,7 +406,7 @@ async def test_only_saving_the_plan_of_a_new_cluster_records_something(
     monkeypatch.setattr(operations, "plan", lambda context, **_: planned(context))
     state = StateFolder(file.parent / "state")
     writing(state).write(IDENTITY, Identity("dev", "t0k3n", "c1", (), formed))
-    chosen = Cluster(file, cluster_file.read_file(file)[0], state.root, ())
+    chosen = cluster_of(file, state.root)
     await make_plan(chosen, is_saved=is_saved)
     assert bool(state.read(ADDRESSES)) is (is_saved and not formed)
 
@@ -443,7 +451,7 @@ async def test_another_change_abandons_a_destroy_that_has_stopped_no_member(
     async def plan(site: ClusterContext) -> Plan:
         return plan_of(start)
 
-    await execute(file, root, Change("down", plan=plan, goal=Goal.STOP), Agreeing())
+    await execute(cluster_of(file, root), Change("down", plan=plan, goal=Goal.STOP), Agreeing())
     assert StateFolder(root).is_being_destroyed != is_abandoned
 
 
@@ -462,7 +470,7 @@ def test_the_command_that_finishes_destroy_can_be_copied_for_a_replaced_member()
 
 
 def test_up_refuses_another_port_than_that_of_the_existing_cluster(file: Path) -> None:
-    chosen = Cluster(file, cluster_file.read_file(file)[0], file.parent / "state", ())
+    chosen = cluster_of(file, file.parent / "state")
     require_same_settings(chosen, UpOptions(None, None, 23790, None, None, False))
     with pytest.raises(SpecError, match="other settings than --port 2379"):
         require_same_settings(chosen, UpOptions(None, None, 2379, None, None, False))

@@ -10,20 +10,20 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.selecting.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.rewording import for_external_cluster
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external import endpoints_of, names_of
-from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import option_for
 
 OURS = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"
-GIVEN = ExternalCluster(("https://10.9.9.9:2379",))
+GIVEN = ClusterOptions(("https://10.9.9.9:2379",))
 
 
 def entry(member_id: int, name: str, host: str, client: str = "") -> MemberEntry:
@@ -47,7 +47,8 @@ def test_endpoints_override_a_cluster_file_and_variables_add_credentials(
     monkeypatch.setenv("ETCDCTL_CACERT", "ca.crt")
     monkeypatch.setenv("ETCDCTL_USER", "ann:secret")
     found = choose_cluster(None, None, GIVEN)
-    assert found == ExternalCluster(GIVEN.endpoints, cacert="ca.crt", user="ann:secret")
+    assert found.access == ClientAccess(GIVEN.endpoints, cacert="ca.crt", user="ann")
+    assert found.login() == ("ann", "secret") and not found.has_file
 
 
 def test_a_cluster_file_overrides_the_variables_of_etcdctl_with_a_message(
@@ -55,12 +56,12 @@ def test_a_cluster_file_overrides_the_variables_of_etcdctl_with_a_message(
 ) -> None:
     (empty_folder / "cluster.yaml").write_text(OURS)
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "https://10.1.1.1:2379")
-    assert isinstance(choose_cluster(None, None, ExternalCluster()), Cluster)
+    assert choose_cluster(None, None, ClusterOptions()).owns_configuration
     assert "not ETCDCTL_ENDPOINTS" in capsys.readouterr().err
     for same in ("https://10.0.0.1:2379", "10.0.0.1:2379"):
         monkeypatch.setenv("ETCDCTL_ENDPOINTS", same)
-        choose_cluster(None, None, ExternalCluster())
-    choose_cluster("cluster.yaml", None, ExternalCluster())
+        choose_cluster(None, None, ClusterOptions())
+    choose_cluster("cluster.yaml", None, ClusterOptions())
     assert capsys.readouterr().err == ""
 
 
@@ -68,15 +69,15 @@ def test_without_a_cluster_file_the_variables_of_etcdctl_are_used(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("ETCDCTL_ENDPOINTS", "10.1.1.1:2379, 10.1.1.2:2379")
-    found = choose_cluster(None, None, ExternalCluster(user="ann"))
-    assert found == ExternalCluster(("10.1.1.1:2379", "10.1.1.2:2379"), user="ann")
+    found = choose_cluster(None, None, ClusterOptions(user="ann"))
+    assert found.access == ClientAccess(("10.1.1.1:2379", "10.1.1.2:2379"), user="ann")
 
 
 def test_a_certificate_and_its_key_come_from_the_same_source() -> None:
     """A key from the variables does not belong to a certificate from an option."""
-    variables = ExternalCluster(cert="a.crt", key="a.key")
-    assert ExternalCluster(cert="b.crt").completed(variables).key is None
-    assert ExternalCluster(cacert="ca.crt").completed(variables).key == "a.key"
+    variables = ClusterOptions(cert="a.crt", key="a.key")
+    assert ClusterOptions(cert="b.crt").completed(variables).key is None
+    assert ClusterOptions(cacert="ca.crt").completed(variables).key == "a.key"
 
 
 async def test_a_member_that_advertises_localhost_is_contacted_at_its_peer_address() -> None:
@@ -146,9 +147,12 @@ def test_a_command_that_needs_the_hosts_says_what_to_do_instead(
 
 def test_a_cluster_file_can_describe_an_external_cluster(empty_folder: Path) -> None:
     (empty_folder / "cluster.yaml").write_text(EXTERNAL)
-    found = choose_cluster(None, None, ExternalCluster(user="ann"))
-    assert isinstance(found, ExternalCluster)
-    assert (found.name, found.endpoints, found.user) == ("old", ("https://10.1.1.1:2379",), "ann")
+    found = choose_cluster(None, None, ClusterOptions(user="ann"))
+    assert found.has_file and not found.owns_configuration
+    assert (found.name, found.access) == (
+        "old",
+        ClientAccess(("https://10.1.1.1:2379",), user="ann"),
+    )
     assert found.state == empty_folder / ".etcdpilot" / "old"
 
 

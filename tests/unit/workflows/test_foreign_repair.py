@@ -15,11 +15,12 @@ from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.locks import LOOK_FIRST
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.foreign.foreign_certificates import unusable_leaves
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
+from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import install
@@ -38,7 +39,7 @@ def installed(tmp_path, monkeypatch):
 
 async def steps_for(evidence, count=1):
     """Return the steps of a run in which nothing helps."""
-    cluster = ForeignCluster(ClientConfig((), installed=evidence.installed))
+    cluster = Cluster.at(ClientConfig((), installed=evidence.installed))
     attempts, steps = Attempts(), []
     while True:
         platform, step = await foreign_next_step(cluster, diagnosis_of(evidence), attempts)

@@ -13,6 +13,8 @@ from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.workflows.change import final_checks, operations
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_file import read_file
 from tests.unit.workflows.sample_changes import (
     ONE_DOWN,
     STEP,
@@ -73,7 +75,7 @@ async def test_a_change_fails_if_a_member_stays_down_after_its_last_step(
     monkeypatch.setattr(final_checks, "status_of_cluster", status)
     monkeypatch.setattr(final_checks, "SETTLING_SECONDS", 60 if recovers else 0)
     change = Change("apply", plan=planned, goal=goal)
-    running = execute(file, file.parent / "state", change, Agreeing())
+    running = execute(Cluster(file, read_file(file)[0], file.parent / "state"), change, Agreeing())
     if recovers:
         assert (await running).status.healthy
     else:

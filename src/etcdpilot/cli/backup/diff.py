@@ -73,7 +73,7 @@ async def present_snapshot(call: Invocation) -> AsyncIterator[BackupInput]:
 
     with private_folder(CLUSTER) as folder:
         path = folder / "present.db"
-        async with opened(call.choose_cluster(), call.external) as context:
+        async with opened(call.choose_cluster()) as context:
             member = await choose_source(context.connection)
             await save_to_file(context.connection, member, context.wanted.name, path, context.clock)
         yield BackupInput(path, CLUSTER, is_temporary=True)
@@ -94,7 +94,7 @@ async def show_summary(
                 names.append(snapshot.name)
                 sides.append(snapshot.path)
         if after is None:
-            context = await stack.enter_async_context(opened(call.choose_cluster(), call.external))
+            context = await stack.enter_async_context(opened(call.choose_cluster()))
             endpoint = context.connection.endpoints[await choose_source(context.connection)]
             names.append(CLUSTER)
             sides.append(context.connection.client().at(endpoint))

@@ -12,7 +12,7 @@ from etcdpilot.console.advice import warn
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.backup_stores import find_where, with_store
 from etcdpilot.console.results import backups as views
-from etcdpilot.console.selecting.endpoints import AnyCluster, opened
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import (
     DRY_RUN,
     ENDPOINTS,
@@ -65,16 +65,14 @@ def save(
     end_if_dry(f"Would save a backup to {getattr(place, 'url', place)}{pruning}.")
 
     async def take() -> Saved:
-        async with opened(chosen, call.external) as context:
-            return await take_backup(
-                context, place, member or "", chosen.state, scheduled=scheduled
-            )
+        async with opened(chosen) as context:
+            return await take_backup(context, place, member or "", chosen.root, scheduled=scheduled)
 
-    if new_store and chosen.state is not None and target is None:
+    if new_store and chosen.has_file and target is None:
         stores = find_where(call.file, call.state, url)
         asyncio.run(begin_new_stores(stores.store, stores.cluster))
     where = None
-    if scheduled and chosen.state is not None and target is None:
+    if scheduled and chosen.has_file and target is None:
         from etcdpilot.workflows.backup.prune import prune_both, with_room
 
         where = find_where(call.file, call.state, url)
@@ -93,10 +91,10 @@ def save(
             click.echo("\n".join(lines) or "  no old backups to delete")
 
 
-def store_for(call: Invocation, chosen: AnyCluster, url: str | None) -> SnapshotStore:
+def store_for(call: Invocation, chosen: Cluster, url: str | None) -> SnapshotStore:
     from etcdpilot.backups.store_urls import open_store
 
-    if isinstance(chosen, Cluster) or chosen.name:
+    if chosen.has_file:
         return find_where(call.file, call.state, url).store
     if url is None:
         raise SpecError(

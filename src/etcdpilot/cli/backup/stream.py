@@ -52,12 +52,12 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
     from etcdpilot.backups.stream.recorder import first_to_end
     from etcdpilot.workflows.backup.stream import record_selected
 
-    chosen, reached = call.select_cluster(needs_hosts=False), call.choose_cluster()
+    chosen = call.select_cluster(needs_hosts=False)
     end_if_dry(f"Would record every change of {chosen.wanted.name}.")
     log = partial(log_line, call)
 
     async def await_change() -> None:
-        nonlocal chosen, reached
+        nonlocal chosen
         seen, logins = None, login_times(chosen.wanted)
         while True:
             await asyncio.sleep(FILE_SECONDS)
@@ -69,14 +69,14 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
                     continue
             try:
                 if (now := call.select_cluster(needs_hosts=False)).wanted != chosen.wanted:
-                    chosen, reached = now, call.choose_cluster()
+                    chosen = now
                     log(f"{chosen.file} has changed.")
                     return
             except EtcdpilotError as error:
                 log(f"! {error.what} Keeping the previous settings.")
 
     while True:
-        recording = record_selected(chosen, url, partial(opened, reached, call.external), log)
+        recording = record_selected(chosen, url, partial(opened, chosen), log)
         await first_to_end((recording, await_change()), [])
 
 

@@ -22,7 +22,7 @@ from etcdpilot.console.recovery.backup_stores import (
 )
 from etcdpilot.console.results import backups as views
 from etcdpilot.console.selecting.completion import complete_backups
-from etcdpilot.console.selecting.endpoints import ExternalCluster, choose_cluster, opened
+from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster, opened
 from etcdpilot.console.selecting.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Verdict
 from etcdpilot.model.advice import Command, Remedy
@@ -127,8 +127,7 @@ async def examined(finder: Finder, expected: Expected, live: bool, plain: Backup
 
     if not live:
         return await judge(plain, expected)
-    options = ExternalCluster()
-    async with opened(choose_cluster(finder.file, finder.state, options), options) as context:
+    async with opened(choose_cluster(finder.file, finder.state, ClusterOptions())) as context:
         return await judge_against_cluster(plain, context.connection, expected)
 
 

@@ -58,7 +58,7 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     end_if_dry(f"Would write {RATES[Load(load)]} temporary keys per second for {seconds} s.")
 
     async def run() -> Performance:
-        async with opened(chosen, call.external) as context:
+        async with opened(chosen) as context:
             client = context.connection.client()
             return await measure_performance(client, RATES[Load(load)], seconds, may_disturb=busy)
 

@@ -9,7 +9,6 @@ import click
 
 from etcdpilot.console.advice import say, shown
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
-from etcdpilot.console.selecting.endpoints import execute_on
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
 
@@ -27,6 +26,7 @@ def renew(call: Invocation) -> None:
     renew` also renews the certificates of consumers in the cluster file, and those that
     `pki client` wrote to this machine.
     """
+    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import changes
 
     def show(renewed: Renewed) -> None:
@@ -34,7 +34,7 @@ def renew(call: Invocation) -> None:
             say(renewed_text(renewed))
 
     terminal = Terminal(confirm_steps(yes=call.yes), call.format)
-    asyncio.run(execute_on(call.select_cluster(), changes.pki_renew(show=show), terminal))
+    asyncio.run(execute(call.select_cluster(), changes.pki_renew(show=show), terminal))
 
 
 def renewed_text(renewed: Renewed) -> str:

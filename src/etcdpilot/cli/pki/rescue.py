@@ -67,7 +67,7 @@ def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
 
     terminal = Terminal(ask, call.format)
     change = changes.pki_rescue(new_ca=new_ca)
-    asyncio.run(execute(chosen.file, chosen.state, change, terminal))
+    asyncio.run(execute(chosen, change, terminal))
     if call.prints_text:
         say(rescued_text(chosen, new_ca=new_ca))
 

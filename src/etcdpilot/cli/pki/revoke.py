@@ -10,7 +10,6 @@ import click
 from etcdpilot.console.changing.changes import format_for
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.selecting.endpoints import execute_on
 from etcdpilot.console.selecting.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import marked
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -38,6 +37,7 @@ def revoke(call: Invocation, name: str, replaced: bool) -> None:
     NAME is the one that `pki client` or the cluster file gave it, not its common name. This cannot
     be undone, but `pki client` can issue a new certificate for NAME.
     """
+    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import changes
 
     terminal = Terminal(confirm_steps(yes=call.yes), format_for(call), skip_empty=True)
@@ -48,7 +48,7 @@ def revoke(call: Invocation, name: str, replaced: bool) -> None:
             terminal.conclude(shortfall)
 
     change = changes.pki_revoke(name, replaced=replaced, show=show)
-    asyncio.run(execute_on(call.select_cluster(), change, terminal))
+    asyncio.run(execute(call.select_cluster(), change, terminal))
 
 
 def document_of(revocation: Revocation) -> dict[str, object]:

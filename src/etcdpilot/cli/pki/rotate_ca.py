@@ -74,7 +74,7 @@ def rotate_ca(call: Invocation, until: str | None, **allowed: Any) -> None:
 
     question = confirm_steps(yes=call.yes, first=partial(question_about_clients, chosen.state))
     terminal = Terminal(question, call.format)
-    asyncio.run(execute(chosen.file, chosen.state, change, terminal))
+    asyncio.run(execute(chosen, change, terminal))
 
 
 def next_phase(ready: str, *, asks: bool) -> Remedy:

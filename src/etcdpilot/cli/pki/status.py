@@ -6,9 +6,10 @@ import sys
 import click
 
 from etcdpilot.console.results.certificates import report_document, report_text
-from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, opened
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.reports.certificate_rows import CertificateReport
+from etcdpilot.workflows.context.cluster import Cluster
 
 
 @click.command()
@@ -20,22 +21,22 @@ def status(call: Invocation) -> None:
 
     Exits with 1 if one has a problem or expires within 30 days, or if a rotation is unfinished.
     """
-    found = asyncio.run(make_report(call.choose_cluster(), call.external))
+    found = asyncio.run(make_report(call.choose_cluster()))
     call.print_report(report_document(found), report_text(found))
     sys.exit(1 if found.is_due else 0)
 
 
-async def make_report(chosen: AnyCluster, external: ExternalCluster) -> CertificateReport:
+async def make_report(chosen: Cluster) -> CertificateReport:
     from etcdpilot.etcd.errors import Unavailable
     from etcdpilot.workflows.context.expiry import report_without_members
     from etcdpilot.workflows.pki import certificates
 
     try:
-        async with opened(chosen, external) as context:
+        async with opened(chosen) as context:
             return await certificates.report(context)
     except Unavailable:
-        if isinstance(chosen, ExternalCluster):
-            found = await report_without_members(chosen.config(), chosen.name)
+        if chosen.access:
+            found = await report_without_members(chosen.config, chosen.name)
             if found.is_due:
                 return found
         raise

@@ -1,14 +1,12 @@
 """`recover password`: sets a new password for etcd's user root."""
 
 import asyncio
-from copy import replace
 
 import click
 
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.findings import status
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.endpoints import ExternalCluster, execute_on
 from etcdpilot.console.selecting.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
@@ -26,16 +24,17 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     root gets the password in the file passwords/root of the state directory, which is created if it
     is missing. If etcdpilot does not manage the hosts, it prints the commands to run there.
     """
+    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.doctor import root_password
 
     chosen = call.choose_cluster()
-    if isinstance(chosen, ExternalCluster):
-        raise asyncio.run(root_password.steps_by_hand(replace(chosen, user=None).config()))
+    if not chosen.owns_configuration:
+        raise asyncio.run(root_password.steps_by_hand(chosen.without_login()))
     nothing = "Authentication is not enabled, so root needs no password."
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
     change = changes.recover_password(allow_interruption=allow_interruption)
-    outcome = asyncio.run(execute_on(chosen, change, terminal))
+    outcome = asyncio.run(execute(chosen, change, terminal))
     file = root_password.place_of_new_password(outcome, chosen.state)
     if call.prints_text and outcome.status is not None and file is not None:
         click.echo(status.summary(outcome.status))

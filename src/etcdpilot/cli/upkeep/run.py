@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -169,19 +170,19 @@ def check(call: Invocation, chosen: Cluster, *, scheduled: bool) -> NoReturn:
 
 def maintained(chosen: Cluster, *, by_timer: bool = False) -> MaintainedCluster:
     from etcdpilot.console.errors import unforeseen
+    from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
-    file, state, external = str(chosen.file), str(chosen.state), endpoints.ExternalCluster()
-    found = endpoints.from_file(file, state, external)
+    file, state = str(chosen.file), str(chosen.state)
 
     async def diagnose() -> Any:
         return await find_diagnosis(Invocation(file, state), by_timer=by_timer)(None)
 
     return MaintainedCluster(
         chosen,
-        lambda change, dialog: endpoints.execute_on(found, change, dialog),
-        lambda: endpoints.opened(found, external),
+        partial(execute, chosen),
+        partial(endpoints.opened, chosen),
         diagnose,
         unforeseen,
-        selection=endpoints.from_anywhere(chosen),
+        selection=endpoints.from_anywhere(chosen, endpoints.ClusterOptions()),
     )

@@ -7,7 +7,8 @@ from etcdpilot.console.advice import say, warn
 from etcdpilot.console.changing.as_root import is_root_for_another, run_as_owner
 from etcdpilot.console.changing.dialog import Terminal, confirm_steps
 from etcdpilot.console.results import protection as texts
-from etcdpilot.console.selecting import endpoints
+from etcdpilot.console.selecting.cluster_selection import selected_again
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Format, Invocation
 from etcdpilot.model.advice import Advice
 from etcdpilot.workflows.context.cluster import Cluster
@@ -55,9 +56,6 @@ def set_up_backups(
 
 async def back_up(chosen: Cluster, key: RecoveryKey) -> FirstBackup:
     """Read the cluster file again, so that the backup is made as the timer will make it."""
-    external = endpoints.ExternalCluster()
-    cluster = endpoints.from_file(str(chosen.file), str(chosen.state), external)
-    described = endpoints.described_by_file(cluster)
-    assert described is not None
-    async with endpoints.opened(cluster, external) as context:
-        return await take_first_backup(context, described.wanted, key)
+    cluster = selected_again(chosen)
+    async with opened(cluster) as context:
+        return await take_first_backup(context, cluster.wanted, key)

@@ -18,7 +18,6 @@ from etcdpilot.console.changing.dialog import (
     require_named_removals,
 )
 from etcdpilot.console.findings import status
-from etcdpilot.console.selecting.endpoints import AnyCluster, execute_on
 from etcdpilot.console.selecting.invocation import Format, Invocation, wants_details
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
@@ -54,7 +53,7 @@ def change_cluster(
             say(plans.CLIENTS_NEED_URLS)
 
     terminal = Terminal(question, call.format)
-    outcome = asyncio.run(execute(cluster.file, cluster.state, change, terminal, show))
+    outcome = asyncio.run(execute(cluster, change, terminal, show))
     require_complete(outcome)
     return outcome
 
@@ -72,11 +71,13 @@ def confirm_removals(named: tuple[str, ...], *, yes: bool) -> Question:
 
 
 def maintain(
-    call: Invocation, cluster: AnyCluster, change: Change, nothing: str = "Nothing to do."
+    call: Invocation, cluster: Cluster, change: Change, nothing: str = "Nothing to do."
 ) -> None:
     """Carry out a change that is not in the cluster file, and show the cluster's health."""
+    from etcdpilot.workflows.change.execute import execute
+
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
-    outcome = asyncio.run(execute_on(cluster, change, terminal))
+    outcome = asyncio.run(execute(cluster, change, terminal))
     if call.prints_text and outcome.status is not None:
         click.echo(status.summary(outcome.status))
         newest = outcome.status.backups.newest if outcome.status.backups else None

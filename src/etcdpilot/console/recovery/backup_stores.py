@@ -22,12 +22,12 @@ from msgspec import Struct
 
 from etcdpilot.console.groups import OPENED_COPY
 from etcdpilot.console.selecting.cluster_selection import Callback, NoClusterFile, select_cluster
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
-from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, keyring_of, store_of
 from etcdpilot.workflows.context.cluster import Cluster
 
@@ -131,15 +131,14 @@ def select_for_reading(file: str | None, state: str | None, url: str | None) -> 
     except NoClusterFile:
         if url is None:
             raise
-        unknown = RosterEntry("unknown", (), ())
-        wanted = external_cluster(only_name_in(url), ClientAccess(()), (unknown,))
+        wanted = external_cluster(only_name_in(url), ClientAccess(()))
         return Cluster(Path(), wanted, empty_state(""), ())
     try:
         keyring_of(cluster.wanted, cluster.state).signing_key()
     except EtcdpilotError as error:
         if not url and not (cluster.wanted.backup and cluster.wanted.backup.store):
             raise
-        return replace(cluster, state=empty_state(f"! {error.what} Reading without the state."))
+        return replace(cluster, root=empty_state(f"! {error.what} Reading without the state."))
     return cluster
 
 
@@ -229,7 +228,7 @@ class Finder(Struct, frozen=True):
     state: str | None
     url: str | None
     # The rest says where kept copies are, if there is no cluster file.
-    external: ExternalCluster = ExternalCluster()
+    external: ClusterOptions = ClusterOptions()
     data_dir: str | None = None
     wal_dir: str | None = None
     tools_image: str = ""

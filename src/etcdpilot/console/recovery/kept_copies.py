@@ -15,7 +15,7 @@ import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.selecting.endpoints import ExternalCluster, opened
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, columns
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -66,14 +66,14 @@ async def selected_sites(
             what = "--data-dir is on this machine, so options that reach a cluster do not apply."
             raise SpecError(what)
         yield [directory_site(data_dir, wal_dir)], None
-    elif not isinstance(cluster := call.choose_cluster(), ExternalCluster):
+    elif (cluster := call.choose_cluster()).owns_configuration:
         wanted = as_it_serves(cluster.wanted, cluster.state)  # a copy is known by its peer URLs
         async with open_cluster(wanted, cluster.state) as context:
             context.hosts.login_seconds = login_seconds
             yield await sites_of(context), context.state
     else:
-        sites = foreign_sites(replace(cluster, user=None).config(), cluster.in_pods, tools_image)
-        yield sites, StateFolder(cluster.state) if cluster.state else None
+        sites = foreign_sites(cluster, tools_image)
+        yield sites, StateFolder(cluster.state) if cluster.has_file else None
 
 
 def directory_site(path: str, wal_dir: str | None) -> CopySite:
@@ -109,18 +109,18 @@ async def selected_copies(
         async with opening as (sites, state):
             kept = await copies_at(sites, state)
     except EtcdpilotError as error:
-        if cluster is None or isinstance(cluster, ExternalCluster):
+        if cluster is None or not cluster.owns_configuration:
             raise
         return only_in_state(cluster.state, dict.fromkeys(cluster.wanted.names, error.summary))
-    if not isinstance(cluster, ExternalCluster) or cluster.state:
+    if cluster is None or cluster.has_file:
         return kept
     # Without a cluster file, there is a state directory for each ID that the cluster has had.
     with suppress(EtcdpilotError, TimeoutError):
-        async with asyncio.timeout(seconds), opened(cluster, cluster) as context:
+        async with asyncio.timeout(seconds), opened(cluster) as context:
             kept.cluster_ids = (context.identity.cluster_id,)
     for cluster_id in known_ids(kept):
         kept.add_kept(copies_in_state(state_home() / "clusters" / cluster_id))
-    unread = dict(cluster.on_hosts.unread_hosts) if cluster.on_hosts else {}
+    unread = dict(cluster.found.unread_hosts) if cluster.found else {}
     kept.unexamined |= unread if sites else {"the cluster": NO_HOSTS}
     return kept
 

@@ -16,7 +16,7 @@ from etcdpilot.console.recovery.kept_copies import (
     selected_copies,
     selected_sites,
 )
-from etcdpilot.console.selecting.endpoints import ExternalCluster, opened
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
@@ -84,8 +84,8 @@ class PruneRequest:
         """Find the copies, and yield them with the locks to take. No member needs to run."""
         call, place = self.call, (self.data_dir, self.wal_dir, self.tools_image)
         cluster = None if self.data_dir else call.choose_cluster()
-        if cluster is not None and not isinstance(cluster, ExternalCluster):
-            async with opened(cluster, call.external) as own:
+        if cluster is not None and cluster.owns_configuration:
+            async with opened(cluster) as own:
                 sites = await sites_of(own)
                 kept = await copies_at(sites, own.state)
                 pruner = CopyPruner(kept, sites, own, self.names, self.accepts_loss)
@@ -95,15 +95,15 @@ class PruneRequest:
         async with selected_sites(call, *place) as (sites, _), AsyncExitStack() as stack:
             context, machines, namespace = None, [], ""
             if cluster is not None:
-                installed = cluster.config().installed
+                installed = cluster.config.installed
                 with suppress(EtcdpilotError):
-                    context = await stack.enter_async_context(opened(cluster, cluster))
+                    context = await stack.enter_async_context(opened(cluster))
                 namespace = next((each.namespace for each in sites), "")
                 if all(each.access.sees_machine for each in sites):
                     machines = [x.machine for x in installed if x.name not in kept.unexamined]
             home = Path(call.state) if call.state and self.data_dir else None
             pruner = CopyPruner(kept, sites, context, self.names, self.accepts_loss)
-            pods = cluster.in_pods if cluster is not None else None
+            pods = cluster.pods if cluster is not None else None
             yield pruner, foreign_members_locked(pruner, machines, home, namespace, pods)
 
     def preview_text(self, pruning: CopyPruning) -> Remedy:

@@ -14,7 +14,6 @@ from typing import Any
 
 from etcdpilot.backups.source import statuses_of
 from etcdpilot.console.recovery.kept_copies import copy_document, known_ids, selected_copies
-from etcdpilot.console.selecting.endpoints import ExternalCluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, columns
 from etcdpilot.libs.identifiers import as_hex
@@ -58,7 +57,7 @@ def history_of(
     if data_dir:
         return history_of_directory(data_dir, kept, Path(call.state) if call.state else None)
     cluster = call.choose_cluster()
-    if isinstance(cluster, ExternalCluster):
+    if not cluster.owns_configuration:
         return history_without_file(cluster, kept)
     return history_with_file(cluster, kept)
 
@@ -85,15 +84,15 @@ async def present_id(cluster: Cluster) -> str:
     return ""
 
 
-def history_without_file(cluster: ExternalCluster, kept: Inventory) -> History:
+def history_without_file(cluster: Cluster, kept: Inventory) -> History:
     """Read the records that this machine has for these hosts, and for each ID of the cluster."""
-    installed = replace(cluster, user=None).config().installed
+    installed = cluster.installed
     places = {(each.host, each.manager.namespace) for each in installed}
     states = [state_of_host(host, None, namespace) for host, namespace in places]
     for state in states:  # the old data of k3s, RKE2 and k0s is kept there
         kept.add_kept(copies_in_state(state.root))
     states += (StateFolder(state_home() / "clusters" / each) for each in known_ids(kept))
-    if cluster.state:
+    if cluster.has_file:
         states.append(StateFolder(cluster.state))
     names = {each.name for each in installed}
     recorded, pending = (
@@ -101,7 +100,7 @@ def history_without_file(cluster: ExternalCluster, kept: Inventory) -> History:
         for records in recorded_in(states)
     )
     events = events_of(recorded, pending, kept.newest_first(), next(iter(kept.cluster_ids), ""))
-    if cluster.on_hosts:
+    if cluster.found and not cluster.pods:
         data = tuple(site.place.data for site in installed_sites(installed))
         events = [each for each in events if each.copies or is_of_directories(each, data)]
         events += corrections_of(file for member in installed for file in old_files_of(member))

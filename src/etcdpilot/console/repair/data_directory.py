@@ -7,7 +7,7 @@ from copy import replace
 from pathlib import Path
 
 from etcdpilot.console.advice import repeat_only_options
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.data_directory.member_data import MemberData
@@ -31,7 +31,7 @@ def repair_directory(
 
     `wal` is its separate WAL directory, and `name` its name if no installation shows that.
     """
-    if call.external != ExternalCluster():
+    if call.external != ClusterOptions():
         raise SpecError(
             "--data-dir is on this machine, so options that reach a cluster do not apply."
         )

@@ -27,7 +27,6 @@ from etcdpilot.console.repair.steps import PlanPrinter
 from etcdpilot.console.selecting import endpoints
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import indented, wrapped
-from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
@@ -37,7 +36,6 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.interface import ForeignCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
@@ -63,10 +61,10 @@ class RepairTerminal:
     printer: PlanPrinter | None = None  # of the last change
 
     @contextmanager
-    def select(self, file: str | None) -> Iterator[Cluster | ForeignCluster]:
+    def select(self, file: str | None) -> Iterator[Cluster]:
         """Find the cluster again: by the user's options, or by the cluster file of an adoption."""
         if file is not None:
-            login = endpoints.ExternalCluster(user=self.call.external.user)
+            login = endpoints.ClusterOptions(user=self.call.external.user)
             self.call = replace(self.call, file=file, state=None, external=login)
         # The files that were read over SSH last as long as their context.
         ctx = click.get_current_context()
@@ -78,26 +76,18 @@ class RepairTerminal:
                 self.typed = selection()
             elif self.dry_run and self.typed:
                 select(self.typed)
-            if isinstance(cluster, endpoints.ExternalCluster):
-                yield ForeignCluster(
-                    cluster.config(),
-                    cluster.name,
-                    cluster.state,
-                    cluster.in_pods,
-                    selected_by=repr(self.typed),
-                )
-            else:
-                yield cluster
+            yield cluster
+
+    @property
+    def selected_by(self) -> str:
+        """Return a text that is the same for each call with the same options."""
+        return repr(self.typed)
 
     def add_hosts(self, hosts: tuple[str, ...]) -> None:
         """Select the cluster from now on as if --host had these hosts too."""
         external = self.call.external
         asked = replace(external.hosts, hosts=(*external.hosts.hosts, *hosts))
         self.call = replace(self.call, external=replace(external, hosts=asked))
-
-    def log_in(self, connection: ClusterConnection) -> None:
-        """Give a connection the user and password of --user, if that was passed."""
-        self.call.external.log_in(connection)
 
     def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
         """Open the file, stored backup or kept copy that --backup names, as a snapshot."""

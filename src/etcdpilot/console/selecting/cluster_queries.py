@@ -6,18 +6,15 @@ import asyncio
 import sys
 from collections.abc import Callable, Coroutine
 from copy import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.selecting.endpoints import (
-    AnyCluster,
-    ExternalCluster,
-    described_by_file,
-    logged_in,
-)
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -39,30 +36,31 @@ def run_check[Seen](looking: Coroutine[Any, Any, Seen]) -> Seen:
         sys.exit(1)
 
 
-async def look_at_status(chosen: AnyCluster, external: ExternalCluster) -> Status:
+async def look_at_status(cluster: Cluster) -> Status:
     from etcdpilot.workflows.change.status import status_of_cluster, status_of_external_cluster
 
-    if isinstance(chosen, ExternalCluster):
-        return await status_of_external_cluster(chosen.config(), chosen.name)
-    async with logged_in(chosen, external) as context:
+    if cluster.access:
+        return await status_of_external_cluster(cluster.config, cluster.name)
+    async with opened(cluster, as_it_serves=True) as context:
         return await status_of_cluster(context, with_hosts=True)
 
 
-async def judge_status(
-    chosen: AnyCluster, external: ExternalCluster, meanwhile: Callable[[Status], None]
-) -> Status:
+async def judge_status(cluster: Cluster, meanwhile: Callable[[Status], None]) -> Status:
     from etcdpilot.workflows.doctor import status_verdict
-    from etcdpilot.workflows.repair.advice import advised_status, with_external_step
+    from etcdpilot.workflows.repair.advice import advised_status, with_next_step
 
-    if isinstance(chosen, ExternalCluster):
-        config = chosen.config()
-        status = await status_verdict.judged_external_cluster(config, chosen.name, meanwhile)
-        diagnosis = status.diagnosis and await with_external_step(config, status.diagnosis)
-        if diagnosis is None:
+    if cluster.access:
+        cluster = cluster.as_found_now()
+        status = await status_verdict.judged_external_cluster(
+            cluster.config, cluster.name, meanwhile
+        )
+        if status.diagnosis is None:
             return status
+        async with cluster.open(needs_members=False) as context:
+            diagnosis = await with_next_step(cluster, context, status.diagnosis)
         return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
-    async with logged_in(chosen, external) as context:
-        return await advised_status(chosen, context, meanwhile)
+    async with opened(cluster, as_it_serves=True) as context:
+        return await advised_status(cluster, context, meanwhile)
 
 
 def find_diagnosis(
@@ -75,17 +73,18 @@ def find_diagnosis(
 ) -> Look:
     """Return the function that examines the cluster and its timer. The password is asked for once,
     even with --watch. `with_problems` adds what earlier runs of the maintenance have left open."""
-    chosen = call.choose_cluster()
-    described = described_by_file(chosen)
-    if described is None:
-        return look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
+    cluster = call.choose_cluster()
+    effort = Effort.COMPLETE if compare_data or deep else None
+    depth = Depth.DEEP if deep else Depth.HOSTS
+    if not cluster.has_file:
+        return partial(look_at_cluster, cluster.as_found_now(), depth, effort)
     from etcdpilot.workflows.context.missing_files import naming_missing_files, with_missing_files
     from etcdpilot.workflows.doctor.timers import with_timer_findings
     from etcdpilot.workflows.upkeep.current_problems import with_open_problems
 
-    wanted, root = described.wanted, described.state
+    wanted, root = cluster.wanted, cluster.state
     with naming_missing_files(wanted):
-        look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
+        look = partial(look_at_cluster, cluster.as_found_now(), depth, effort)
 
     async def with_timer(earlier: Diagnosis | None) -> Diagnosis:
         with naming_missing_files(wanted):
@@ -96,41 +95,25 @@ def find_diagnosis(
     return with_timer
 
 
-def look_at_cluster(
-    call: Invocation, chosen: AnyCluster, *, compare_data: bool, deep: bool
-) -> Look:
-    effort = Effort.COMPLETE if compare_data or deep else None
-    depth = Depth.DEEP if deep else Depth.HOSTS
-    if isinstance(chosen, ExternalCluster):
-        config, name = chosen.config(), chosen.name
+async def look_at_cluster(
+    cluster: Cluster, depth: Depth, effort: Effort | None, earlier: Diagnosis | None
+) -> Diagnosis:
+    """Diagnose the cluster, with its next step. Records that cannot be opened are a finding."""
+    from etcdpilot.workflows.doctor.diagnose import diagnose
 
-        async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
-            from etcdpilot.workflows.context.cluster_context import open_access
-            from etcdpilot.workflows.doctor.diagnose import diagnose
-            from etcdpilot.workflows.repair.advice import with_external_step
+    try:
+        async with opened(cluster, as_it_serves=True, needs_members=False) as context:
+            found = await diagnose(context, depth, earlier, effort=effort)
+            if not found.is_bad:
+                return found
+            from etcdpilot.workflows.repair.advice import with_next_step
 
-            async with open_access(config, name) as context:
-                found = await diagnose(context, depth, earlier, effort=effort)
-            return await with_external_step(config, found)
+            return await with_next_step(cluster, context, found)
+    except (EtcdpilotError, OSError) as error:
+        if not cluster.owns_configuration:
+            raise
+        from etcdpilot.console.errors import unforeseen
+        from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 
-        return from_outside
-
-    async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
-        from etcdpilot.workflows.doctor.diagnose import diagnose
-
-        try:
-            async with logged_in(chosen, call.external) as context:
-                found = await diagnose(context, depth, earlier, effort=effort)
-                if not found.is_bad:
-                    return found
-                from etcdpilot.workflows.repair.advice import with_next_step
-
-                return await with_next_step(chosen, context, found)
-        except (EtcdpilotError, OSError) as error:
-            from etcdpilot.console.errors import unforeseen
-            from etcdpilot.workflows.doctor.unopened import diagnose_unopened
-
-            cause = unforeseen(error) if isinstance(error, OSError) else error
-            return await diagnose_unopened(chosen.wanted, chosen.state, cause)
-
-    return with_hosts
+        cause = unforeseen(error) if isinstance(error, OSError) else error
+        return await diagnose_unopened(cluster.wanted, cluster.state, cause)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -90,7 +91,21 @@ def select_cluster(file: str | None, state: str | None, *, needs_hosts: bool = T
         running = get_current_context(silent=True)
         if running is None or running.info_name != "doctor":  # which makes a finding of it
             raise
-    return remembered(Cluster(path, wanted, root, warnings))
+    return remembered(Cluster(path, wanted, root, warnings, wanted.access))
+
+
+def selected_again(cluster: Cluster) -> Cluster:
+    """Read the cluster file again, if there is one. The options of the command still apply."""
+    if not cluster.has_file:
+        return cluster
+    try:
+        file, state = str(cluster.file), str(cluster.state)
+        now = select_cluster(file, state, needs_hosts=cluster.owns_configuration)
+    except EtcdpilotError:
+        if cluster.owns_configuration:
+            raise
+        return cluster  # the way to its members does not depend on the file any more
+    return replace(now, access=cluster.access, login=cluster.login)
 
 
 def sweep_plain_copies(root: Path) -> None:

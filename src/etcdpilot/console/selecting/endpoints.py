@@ -24,17 +24,12 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import HostsAsked, PodsAsked, Selection
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.cluster import ClientAccess
-from etcdpilot.model.spec.managers import Manager
 from etcdpilot.state.directory import CHOSEN_HOMES
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.state.installed import InstalledMember
-    from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.over_pods import FoundPods
 
 PASSWORD = "ETCDPILOT_PASSWORD"
 MOST_SHOWN = 4
@@ -42,22 +37,17 @@ ON_HOSTS, IN_PODS = "etcdpilot.on_hosts", "etcdpilot.in_pods"  # in `Context.met
 
 
 @dataclass(frozen=True, slots=True)
-class ExternalCluster:
-    """How to reach an external cluster: its client URLs, certificate files and etcd user."""
+class ClusterOptions:
+    """Holds what the user has typed to reach a cluster, or what etcdctl's variables say."""
 
     endpoints: tuple[str, ...] = ()
     cacert: str | None = None
     cert: str | None = None
     key: str | None = None
     user: str | None = None
-    name: str = ""  # if a cluster file gives it one
-    state: Path | None = None  # the state directory that belongs to the file
     password_file: str = ""
-    described: Cluster | None = None  # that file
     hosts: HostsAsked = HostsAsked()
-    on_hosts: ClientConfig | None = None  # what was found there
     pods: PodsAsked = PodsAsked()
-    in_pods: FoundPods | None = None
     # By user. Commands that keep running log in again and again, but ask only once.
     typed_passwords: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
 
@@ -67,18 +57,10 @@ class ExternalCluster:
         return bool(self.endpoints or self.hosts.hosts or self.pods.pods)
 
     @property
-    def urls(self) -> tuple[str, ...]:
-        """The endpoints with a scheme. Without one, certificates or a password mean https."""
-        if self.in_pods is not None:
-            return self.in_pods.config.endpoints
-        scheme = "https" if self.cacert or self.cert or self.user else "http"
-        return tuple(each if "://" in each else f"{scheme}://{each}" for each in self.endpoints)
-
-    @property
-    def manager(self) -> Manager:
-        from etcdpilot.model.state.installed import manager_of
-
-        return manager_of(replace(self, user=None).config().installed)
+    def access(self) -> ClientAccess:
+        """These options without the password."""
+        files = (self.cacert or "", self.cert or "", self.key or "")
+        return ClientAccess(self.endpoints, *files, (self.user or "").partition(":")[0])
 
     def selection(self, of_file: Selection) -> Selection:
         """`of_file` with these options, but without the password."""
@@ -88,30 +70,11 @@ class ExternalCluster:
             cacert=self.cacert or "",
             cert=self.cert or "",
             key=self.key or "",
-            user=(self.user or "").partition(":")[0],
+            user=self.access.user,
             hosts=",".join(self.hosts.hosts),
             identity=self.hosts.identity,
             pods=self.pods,
         )
-
-    def config(self) -> ClientConfig:
-        """Raises SpecError if the key of the certificate or the password of the user is missing."""
-        from etcdpilot.workflows.context.external import config_of, with_given
-
-        user, password = self.login()
-        access = ClientAccess(
-            self.endpoints, self.cacert or "", self.cert or "", self.key or "", user or ""
-        )
-        found = self.in_pods.config if self.in_pods else self.on_hosts
-        if found is None:
-            return replace(config_of(access, password), state=self.state)
-        return with_given(found, config_of(replace(access, endpoints=()), password))
-
-    def log_in(self, connection: ClusterConnection) -> None:
-        """Use --user for a cluster whose endpoints and certificates come from a cluster file."""
-        user, password = self.login()
-        if user:
-            connection.log_in_as(user, password)
 
     def login(self) -> tuple[str | None, str]:
         """The user and its password: from --user NAME:PASSWORD, a file or $ETCDPILOT_PASSWORD, or
@@ -138,17 +101,17 @@ class ExternalCluster:
             remedy=Remedy("Export it:", Command.shell("export ETCDPILOT_PASSWORD=…")),
         )
 
-    def with_password(self) -> ExternalCluster:
-        """The same cluster with the password, so that the user is asked for it only once."""
+    def with_password(self) -> ClusterOptions:
+        """The same options with the password, so that the user is asked for it only once."""
         user, password = self.login()
         return replace(self, user=f"{user}:{password}") if user else self
 
-    def completed(self, other: ExternalCluster) -> ExternalCluster:
-        """The same cluster, with missing values taken from `other`. Certificate and key always come
+    def completed(self, other: ClusterOptions) -> ClusterOptions:
+        """The same options, with missing values taken from `other`. Certificate and key always come
         from the same one."""
         pair = self if self.cert or self.key else other
         return replace(
-            other,
+            self,
             endpoints=self.endpoints or other.endpoints,
             cacert=self.cacert or other.cacert,
             cert=pair.cert,
@@ -158,18 +121,15 @@ class ExternalCluster:
         )
 
 
-AnyCluster = Cluster | ExternalCluster
-
-
-def from_variables(variables: Mapping[str, str]) -> ExternalCluster:
-    """The cluster that ETCDCTL_ENDPOINTS and etcdctl's other variables describe."""
+def from_variables(variables: Mapping[str, str]) -> ClusterOptions:
+    """Read ETCDCTL_ENDPOINTS and etcdctl's other variables."""
 
     def variable(name: str) -> str | None:
         return variables.get(f"ETCDCTL_{name}") or None
 
     require_paths_in(variables, ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"))
     endpoints = split(variable("ENDPOINTS") or "")
-    return ExternalCluster(
+    return ClusterOptions(
         endpoints, variable("CACERT"), variable("CERT"), variable("KEY"), variable("USER")
     )
 
@@ -183,17 +143,17 @@ def hosts_of(endpoints: Iterable[str]) -> set[str]:
     return {each.rpartition("//")[2] for each in endpoints}
 
 
-def choose_cluster(file: str | None, state: str | None, external: ExternalCluster) -> AnyCluster:
+def choose_cluster(file: str | None, state: str | None, external: ClusterOptions) -> Cluster:
     """The first of these that exists: the cluster of --pods, of --host, of --endpoints, of a
     cluster file, of etcdctl's variables, or one that has a member on this machine."""
     chosen = first_cluster(file, state, external)
-    if state and isinstance(chosen, ExternalCluster) and chosen.state is None:
+    if state and not chosen.has_file:
         CHOSEN_HOMES.append(Path(state).absolute())
         click.get_current_context().call_on_close(CHOSEN_HOMES.pop)
     return chosen
 
 
-def first_cluster(file: str | None, state: str | None, external: ExternalCluster) -> AnyCluster:
+def first_cluster(file: str | None, state: str | None, external: ClusterOptions) -> Cluster:
     variables = from_variables(os.environ)
     if external.pods.pods:
         select(external.selection(Selection()))
@@ -210,10 +170,10 @@ def first_cluster(file: str | None, state: str | None, external: ExternalCluster
         except cluster_selection.NoClusterFile as error:
             select(external.selection(Selection()))
             if variables.endpoints:
-                return external.completed(variables)
-            return external.completed(variables).completed(on_this_machine(error))
+                return at_endpoints(external.completed(variables))
+            return on_this_machine(external.completed(variables), error)
         found = from_file(file, state, external)
-        urls = found.endpoints if isinstance(found, ExternalCluster) else found.wanted.client_urls
+        urls = found.access.endpoints if found.access else found.wanted.client_urls
         if variables.endpoints and not hosts_of(variables.endpoints) & hosts_of(urls):
             print_note(
                 f"Using the cluster of {file}, not ETCDCTL_ENDPOINTS. To use others: --endpoints URL"
@@ -222,33 +182,35 @@ def first_cluster(file: str | None, state: str | None, external: ExternalCluster
     return from_file(file, state, external)
 
 
-def from_file(file: str, state: str | None, external: ExternalCluster) -> AnyCluster:
-    """The cluster of a cluster file. For an external cluster, options override the file."""
-    chosen = cluster_selection.select_cluster(file, state, needs_hosts=False)
+def from_file(file: str, state: str | None, external: ClusterOptions) -> Cluster:
+    cluster = cluster_selection.select_cluster(file, state, needs_hosts=False)
     select(external.selection(selection()))
-    access = chosen.wanted.access
-    if access is not None:
-        written = ExternalCluster(
-            access.endpoints,
-            access.cacert,
-            access.cert,
-            access.key,
-            access.user,
-            name=chosen.wanted.name,
-            state=chosen.state,
-            password_file=access.password_file,
-            described=chosen,
-        )
-        return external.completed(written)
-    if external.cacert or external.cert or external.key:
+    if cluster.access is None and (external.cacert or external.cert or external.key):
         raise SpecError(
             "--cacert, --cert and --key can only be used with --endpoints.",
             why=f"{file} describes a cluster of etcdpilot, which has its own certificates.",
         )
-    return chosen
+    return with_options(cluster, external)
 
 
-def on_hosts(external: ExternalCluster) -> ExternalCluster:
+def with_options(cluster: Cluster, external: ClusterOptions) -> Cluster:
+    """Add the login to the cluster of a file. If that names endpoints, the options override it."""
+    if cluster.access is None:
+        return replace(cluster, login=external.login)
+    external = external.completed(options_of(cluster.access))
+    return replace(cluster, access=external.access, login=external.login)
+
+
+def options_of(access: ClientAccess) -> ClusterOptions:
+    files = (access.cacert, access.cert, access.key)
+    return ClusterOptions(access.endpoints, *files, access.user, access.password_file)
+
+
+def at_endpoints(external: ClusterOptions) -> Cluster:
+    return replace(Cluster.without_file(external.access), login=external.login)
+
+
+def on_hosts(external: ClusterOptions) -> Cluster:
     """The connections to the hosts last until the command ends."""
     from etcdpilot.workflows.context.over_ssh import through_hosts
 
@@ -264,10 +226,10 @@ def on_hosts(external: ExternalCluster) -> ExternalCluster:
         print_note(clean(f"Using the etcd of {places}{with_pair}"))
         for host, why in found.unread_hosts:
             print_note(clean(f"Continuing without {host}: {why}"))
-    return replace(external, on_hosts=ctx.meta[ON_HOSTS])
+    return replace(at_endpoints(external), found=ctx.meta[ON_HOSTS])
 
 
-def in_pods(external: ExternalCluster) -> ExternalCluster:
+def in_pods(external: ClusterOptions) -> Cluster:
     """The ports are forwarded until the command ends."""
     from etcdpilot.workflows.context.over_pods import reaching
 
@@ -276,30 +238,27 @@ def in_pods(external: ExternalCluster) -> ExternalCluster:
             f"--pods cannot be used together with --endpoints or {ssh_option()}.",
             remedy="Pass only one.",
         )
-    ctx, external = click.get_current_context(), external.with_password()
+    ctx, cluster = click.get_current_context(), at_endpoints(external.with_password())
     if IN_PODS not in ctx.meta:
-        ctx.meta[IN_PODS] = ctx.with_resource(reaching(external.pods, external.config()))
+        ctx.meta[IN_PODS] = ctx.with_resource(reaching(external.pods, cluster.config))
         for note in ctx.meta[IN_PODS].notes:
             print_note(clean(note))
-    return replace(external, in_pods=ctx.meta[IN_PODS])
+    return replace(cluster, found=ctx.meta[IN_PODS].config, pods=ctx.meta[IN_PODS])
 
 
-def with_containers(external: ExternalCluster) -> ExternalCluster:
+def with_containers(external: ClusterOptions) -> Cluster:
     """Endpoints that do not answer may stand for containers of this machine."""
     from etcdpilot.observing.installed.own_machine import access_to, silent_containers
 
-    members = silent_containers(external.urls)
+    members = silent_containers(urls_of(external.access))
     access = access_to(members[0]) if members else None
     if access is None:
-        return external
+        return at_endpoints(external)
     print_note(f"Using the etcd of this machine ({', '.join(each.where for each in members)})")
-    own = ExternalCluster((), access.cacert, access.cert, access.key)
-    return in_containers(external.completed(own), members)
+    return in_containers(external.completed(options_of(access)), members)
 
 
-def in_containers(
-    external: ExternalCluster, members: tuple[InstalledMember, ...]
-) -> ExternalCluster:
+def in_containers(external: ClusterOptions, members: tuple[InstalledMember, ...]) -> Cluster:
     """Their URLs lead to the containers until the command ends."""
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.etcd.transport.dialer import CONTAINERS
@@ -308,10 +267,10 @@ def in_containers(
     CONTAINERS.update({address: x.inner for address, x in routes_to(members).items() if x.inner})
     click.get_current_context().call_on_close(CONTAINERS.clear)
     urls = tuple(distinct_url(each, members) for each in members)
-    return replace(external, on_hosts=ClientConfig(urls, installed=members))
+    return replace(at_endpoints(external), found=ClientConfig(urls, installed=members))
 
 
-def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster:
+def on_this_machine(external: ClusterOptions, missing: cluster_selection.NoClusterFile) -> Cluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
     from etcdpilot.observing.installed.own_machine import (
@@ -339,8 +298,8 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
             from etcdpilot.observing.installed.routes import DirectRoutes
 
             click.get_current_context().with_resource(by_way_of(DirectRoutes(found)))
-        own = ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
-        return in_containers(own, members) if found[0].engine else own
+        own = external.completed(options_of(access))
+        return in_containers(own, members) if found[0].engine else at_endpoints(own)
     if is_clear:
         missing.advice = Remedy(
             f"There is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
@@ -375,25 +334,22 @@ def other_selections() -> str:
     return f"pass --endpoints, {over_ssh}or --pods" if "--pods" in options else "pass --endpoints"
 
 
-def described_by_file(chosen: AnyCluster | None) -> Cluster | None:
-    return chosen.described if isinstance(chosen, ExternalCluster) else chosen
-
-
-def from_anywhere(chosen: AnyCluster) -> Selection:
+def from_anywhere(cluster: Cluster, external: ClusterOptions) -> Selection:
     """Selects this cluster in every directory and shell, for readers of alerts and mails."""
-    if isinstance(chosen, Cluster):
-        if resource := cluster_selection.resource_of(chosen.wanted):
+    if cluster.has_file:
+        if resource := cluster_selection.resource_of(cluster.wanted):
             return Selection(resource, names_hosts=False)
-        usual = chosen.state == cluster_selection.default_state(chosen.file, chosen.wanted.name)
-        return Selection(absolute(chosen.file), "" if usual else absolute(chosen.state))
-    if chosen.described:
-        return from_anywhere(chosen.described)
-    cacert, cert, key = map(absolute, (chosen.cacert, chosen.cert, chosen.key))
-    pods = replace(chosen.pods, kubeconfig=absolute(chosen.pods.kubeconfig))
-    if chosen.in_pods is not None:
-        place = f"{chosen.in_pods.kubectl.namespace}/{pods.name}"
-        pods = replace(pods, pods=place, context=chosen.in_pods.api.context)
-    return replace(chosen, cacert=cacert, cert=cert, key=key, pods=pods).selection(Selection())
+        usual = cluster.state == cluster_selection.default_state(cluster.file, cluster.name)
+        return Selection(absolute(cluster.file), "" if usual else absolute(cluster.state))
+    access = cluster.access
+    assert access is not None
+    cacert, cert, key = map(absolute, (access.cacert, access.cert, access.key))
+    pods = replace(external.pods, kubeconfig=absolute(external.pods.kubeconfig))
+    if cluster.pods is not None:
+        place = f"{cluster.pods.kubectl.namespace}/{pods.name}"
+        pods = replace(pods, pods=place, context=cluster.pods.api.context)
+    options = ClusterOptions(access.endpoints, cacert, cert, key, access.user)
+    return replace(options, hosts=external.hosts, pods=pods).selection(Selection())
 
 
 def print_note(what: str) -> None:
@@ -406,81 +362,48 @@ def print_note(what: str) -> None:
 
 
 @asynccontextmanager
-async def naming_old_state(context: ClusterContext) -> AsyncIterator[None]:
-    """Say that the state is outdated if the members show it, unless the command has checked that.
+async def opened(
+    cluster: Cluster, *, as_it_serves: bool = False, needs_members: bool = True
+) -> AsyncIterator[ClusterContext]:
+    """Open the cluster for a command, and say if the members show that our records are outdated.
 
-    It takes the place of an error, and follows a success as a warning.
+    That takes the place of an error, and follows a success as a warning, unless the command has
+    checked it. `as_it_serves` leaves out a pending edit of TLS, and the warnings about the file.
     """
+    if not cluster.owns_configuration:
+        async with cluster.open(needs_members=needs_members) as context:
+            yield context
+        return
     from etcdpilot.workflows.change.other_identity import outdated_before_errors, outdated_identity
 
-    async with outdated_before_errors(context):
-        yield
-    if context.newest_generation is None and (outdated := await outdated_identity(context)):
-        print_note(f"{outdated.what} {outdated.why}")
+    if as_it_serves:
+        from etcdpilot.workflows.change import running_cluster
 
-
-@asynccontextmanager
-async def logged_in(cluster: Cluster, external: ExternalCluster) -> AsyncIterator[ClusterContext]:
-    """Open a managed cluster as --user. Unlike `opened`, leave out the warnings about its file."""
-    from etcdpilot.workflows.change.running_cluster import as_it_serves
-    from etcdpilot.workflows.context.cluster_context import open_cluster
-
-    wanted = as_it_serves(cluster.wanted, cluster.state)
-    async with open_cluster(wanted, cluster.state) as context, naming_old_state(context):
-        external.log_in(context.connection)
-        yield context
-
-
-@asynccontextmanager
-async def opened(chosen: AnyCluster, external: ExternalCluster) -> AsyncIterator[ClusterContext]:
-    """Open the chosen cluster. `external` has the command's options; --user also applies to a
-    cluster of a cluster file."""
-    from etcdpilot.workflows.context import cluster_context
-
-    if isinstance(chosen, ExternalCluster):
-        async with cluster_context.open_external(
-            chosen.config(), chosen.name, chosen.state
-        ) as context:
+        wanted = running_cluster.as_it_serves(cluster.wanted, cluster.state)
+        cluster = replace(cluster, wanted=wanted, warnings=())
+    async with cluster.open() as context:
+        async with outdated_before_errors(context):
             yield context
-    else:
-        async with chosen.open() as context, naming_old_state(context):
-            external.log_in(context.connection)
-            yield context
+        if context.newest_generation is None and (outdated := await outdated_identity(context)):
+            print_note(f"{outdated.what} {outdated.why}")
 
 
-def if_managed(cluster: AnyCluster) -> Cluster | None:
-    """Return the cluster if etcdpilot manages its hosts."""
-    return None if isinstance(cluster, ExternalCluster) else cluster
+def urls_of(access: ClientAccess) -> tuple[str, ...]:
+    """The endpoints with a scheme. Without one, certificates or a password mean https."""
+    scheme = "https" if access.cacert or access.cert or access.user else "http"
+    return tuple(each if "://" in each else f"{scheme}://{each}" for each in access.endpoints)
 
 
-async def execute_on(chosen: AnyCluster, change: Change, dialog: Dialog) -> ChangeOutcome:
-    from etcdpilot.workflows.change.execute import execute, execute_external
-
-    if isinstance(chosen, ExternalCluster):
-        return await execute_external(chosen.config(), chosen.name, chosen.state, change, dialog)
-    return await execute(chosen.file, chosen.state, change, dialog)
-
-
-async def preview_on(chosen: AnyCluster, change: Change) -> Plan:
-    from etcdpilot.workflows.change.execute import preview
-    from etcdpilot.workflows.change.plan_loop import plan_if_allowed
-
-    if isinstance(chosen, ExternalCluster):
-        async with opened(chosen, chosen) as context:
-            return await plan_if_allowed(context, change)
-    return await preview(chosen.file, chosen.state, change)
-
-
-def external_environment(chosen: ExternalCluster) -> dict[str, str]:
+def environment_of(access: ClientAccess) -> dict[str, str]:
     """The variables for etcdctl, without the password."""
     # Without a scheme, etcdctl would send the password over http.
-    endpoints = chosen.urls if chosen.user else chosen.endpoints
+    endpoints = urls_of(access) if access.user else access.endpoints
     variables = {
         "ETCDCTL_ENDPOINTS": ",".join(endpoints),
-        "ETCDCTL_CACERT": absolute(chosen.cacert),
-        "ETCDCTL_CERT": absolute(chosen.cert),
-        "ETCDCTL_KEY": absolute(chosen.key),
-        "ETCDCTL_USER": (chosen.user or "").partition(":")[0],
+        "ETCDCTL_CACERT": absolute(access.cacert),
+        "ETCDCTL_CERT": absolute(access.cert),
+        "ETCDCTL_KEY": absolute(access.key),
+        "ETCDCTL_USER": access.user,
     }
     return {name: value for name, value in variables.items() if value}
 

@@ -17,10 +17,10 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.console.selecting.endpoints import (
     PASSWORD,
-    AnyCluster,
-    ExternalCluster,
+    ClusterOptions,
     choose_cluster,
     split,
+    with_options,
 )
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
@@ -45,7 +45,7 @@ class Invocation(Struct, frozen=True):
 
     file: str | None = None
     state: str | None = None
-    external: ExternalCluster = ExternalCluster()
+    external: ClusterOptions = ClusterOptions()
     wants_json: bool = False
     yes: bool = False
     events: bool = False
@@ -76,9 +76,11 @@ class Invocation(Struct, frozen=True):
         click.echo(dump(document) if self.wants_json else shown(text))
 
     def select_cluster(self, *, needs_hosts: bool = True) -> Cluster:
-        return select_cluster(self.file, self.state, needs_hosts=needs_hosts)
+        """Return the cluster of the cluster file, also if options name another one."""
+        cluster = select_cluster(self.file, self.state, needs_hosts=needs_hosts)
+        return with_options(cluster, ClusterOptions())
 
-    def choose_cluster(self) -> AnyCluster:
+    def choose_cluster(self) -> Cluster:
         return choose_cluster(self.file, self.state, self.external)
 
 
@@ -101,7 +103,7 @@ def with_invocation(command: Callback) -> Callback:
         before = click.get_current_context().obj
         output = (given.pop("own_output") or before["output"]) if "own_output" in given else None
         access = (given.pop(f"external_{name}", None) for name in ("cacert", "cert", "key", "user"))
-        external = ExternalCluster(split(given.pop("external_endpoints", "")), *access)
+        external = ClusterOptions(split(given.pop("external_endpoints", "")), *access)
         call = Invocation(
             given.pop("own_file", None) or before["file"],
             given.pop("own_state", None) or before["state"],

@@ -11,7 +11,6 @@ from urllib.parse import urlencode
 from msgspec import Struct
 from msgspec.structs import asdict, fields
 
-from etcdpilot.console.selecting.endpoints import ExternalCluster, if_managed
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.next_step import RESTORES
@@ -207,7 +206,7 @@ def continuation(run: RecordedRun) -> DashboardAction | None:
 @asynccontextmanager
 async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """The change that an action stands for. Refused if this cluster does not allow it."""
-    if isinstance(cluster.chosen, ExternalCluster) and action.do not in WITHOUT_HOSTS:
+    if cluster.chosen and not cluster.chosen.owns_configuration and action.do not in WITHOUT_HOSTS:
         raise Refused(
             f"etcdpilot does not reach the hosts of {cluster.name}.",
             why="It only has the endpoints of this cluster.",
@@ -220,10 +219,10 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
     if stage := single_stage(action, cluster):
         yield as_one_plan(stage, action)
         return
-    managed = if_managed(cluster.choose())
-    if action.do == "remove" and managed is not None:
-        require_removable(action, managed)
-    async with open_change(action.command, managed) as change:
+    chosen = cluster.choose()
+    if action.do == "remove" and chosen.owns_configuration:
+        require_removable(action, chosen)
+    async with open_change(action.command, chosen) as change:
         yield as_one_plan(change, action)
 
 

@@ -14,13 +14,8 @@ from typing import TYPE_CHECKING, Protocol
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.console.recovery.backup_stores import find_where
-from etcdpilot.console.selecting.endpoints import (
-    AnyCluster,
-    ExternalCluster,
-    described_by_file,
-    opened,
-)
+from etcdpilot.console.selecting.cluster_selection import selected_again
+from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
 from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
@@ -41,7 +36,7 @@ from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.status_verdict import with_running_change
 from etcdpilot.workflows.pki import certificates
-from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
+from etcdpilot.workflows.repair.advice import with_next_step
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
 if TYPE_CHECKING:
@@ -72,8 +67,8 @@ class WatchedCluster:
     """One cluster, and what the last looks at it brought."""
 
     slug: str  # in addresses of pages
-    choose: Callable[[], AnyCluster]  # reads the cluster file again
-    external: ExternalCluster  # options of the command line
+    choose: Callable[[], Cluster]  # reads the cluster file again
+    external: ClusterOptions  # options of the command line
     selection: Selection  # for commands to copy
     news: News
     file: str | None = None  # the cluster file, if it was named
@@ -94,7 +89,7 @@ class WatchedCluster:
     store_warnings: tuple[str, ...] = ()
     writer: HistoryWriter = field(default_factory=HistoryWriter)
     questions: Questions = field(init=False)
-    chosen: AnyCluster | None = None
+    chosen: Cluster | None = None
     context: ClusterContext | None = None  # while the cluster is open
     root: Path | None = None  # the state directory
     repair: StartedRepair | None = None  # the last one that a page has started
@@ -134,7 +129,7 @@ class WatchedCluster:
     @property
     def is_managed(self) -> bool:
         """Whether there is a cluster file, and etcdpilot reaches the hosts."""
-        return isinstance(self.chosen, Cluster)
+        return self.chosen is not None and self.chosen.owns_configuration
 
     @property
     def is_repairing(self) -> bool:
@@ -148,8 +143,7 @@ class WatchedCluster:
     @property
     def can_repair(self) -> bool:
         """Other people's pods and containers are found only once, but change during a repair."""
-        chosen = self.chosen
-        return not (isinstance(chosen, ExternalCluster) and (chosen.in_pods or chosen.on_hosts))
+        return self.chosen is None or self.chosen.found is None
 
     @property
     def is_out_of_service(self) -> bool:
@@ -191,8 +185,9 @@ class WatchedCluster:
         while True:
             try:
                 self.chosen = self._read_file()
-                self._note_names(self.chosen)
-                async with opened(self.chosen, self.external) as context:
+                # These are known even if the cluster cannot be opened.
+                self.name, self.root = self.chosen.name or self.name, self.chosen.root or self.root
+                async with opened(self.chosen) as context:
                     self.context = context
                     self.root = context.state.root
                     self.name = context.wanted.name
@@ -211,23 +206,16 @@ class WatchedCluster:
                 continue
             await asyncio.sleep(AGAIN_SECONDS)
 
-    def _read_file(self) -> AnyCluster:
+    def _read_file(self) -> Cluster:
         """A mistake in it must not blind the dashboard: files are edited during incidents."""
         self._told = None
         try:
             chosen, self.bad_file = self.choose(), None
         except SpecError as error:
-            if not isinstance(self.chosen, Cluster):
+            if self.chosen is None:
                 raise
             chosen, self.bad_file = self.chosen, error
         return chosen
-
-    def _note_names(self, chosen: AnyCluster) -> None:
-        """Known even if the cluster cannot be opened."""
-        if isinstance(chosen, Cluster):
-            self.name, self.root = chosen.wanted.name, chosen.state
-        elif chosen.name:
-            self.name = chosen.name
 
     async def _look_while_open(self, context: ClusterContext) -> None:
         """Until the cluster file or the members change: then the connections are others."""
@@ -266,7 +254,7 @@ class WatchedCluster:
 
     def _file_mark(self) -> object:
         """Changes with the cluster file, and with the certificates of etcdpilot itself."""
-        if not isinstance(self.chosen, Cluster):
+        if self.chosen is None or not self.chosen.owns_configuration:
             return None
         state = StateFolder(self.chosen.state)
         return [mark_of(self.chosen.file), state.read(OPERATOR_CERTIFICATE), state.read(CLIENT_CA)]
@@ -357,7 +345,7 @@ class WatchedCluster:
             if self.status is not None and found.quorum != self.status.quorum:
                 found = await self._diagnosis_of(context)  # a member was only late, or is back
             self.open_problems = await asyncio.to_thread(
-                current_problems, context.state, found, described_by_file(self.chosen)
+                current_problems, context.state, found, self.chosen
             )
             self.diagnosis, self.undiagnosed = found, None
             self._diagnosed = members, time.time()
@@ -372,8 +360,6 @@ class WatchedCluster:
         from etcdpilot.workflows.doctor.diagnose import diagnose
 
         diagnosis = await diagnose(context, Depth.HOSTS, self.diagnosis)
-        if isinstance(self.chosen, ExternalCluster):
-            return await with_external_step(self.chosen.config(), diagnosis)
         assert self.chosen is not None
         return await with_next_step(self.chosen, context, diagnosis)
 
@@ -414,12 +400,11 @@ class WatchedCluster:
     def store(self) -> SnapshotStore:
         """That of the cluster file, if there is one. HostFailed while the cluster was never
         reached."""
-        if isinstance(self.chosen, Cluster):
-            return store_of(self.chosen.wanted, self.chosen.state)
+        if self.chosen is not None and self.chosen.has_file:
+            cluster = self.chosen if self.is_managed else selected_again(self.chosen)
+            return store_of(cluster.wanted, cluster.state)
         if self.root is None:
             raise HostFailed(self.name, "The cluster could not be reached yet.")
-        if self.chosen is not None and self.chosen.name:  # an external cluster with a file
-            return find_where(self.file, str(self.root), None).store
         return open_store(str(self.root / LOCAL_STORE))
 
     def connected(self) -> ClusterContext:

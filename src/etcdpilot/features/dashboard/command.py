@@ -9,6 +9,7 @@ import re
 import shutil
 import socket
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -16,7 +17,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.backup_stores import decrypt_with
-from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, choose_cluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
@@ -116,7 +117,7 @@ def user_and_host() -> str:
 
 
 def watched(
-    files: tuple[str, ...], state: str | None, external: ExternalCluster, news: News
+    files: tuple[str, ...], state: str | None, external: ClusterOptions, news: News
 ) -> Iterator[WatchedCluster]:
     """One for each cluster file, and one for --endpoints. Raises SpecError for what cannot be
     read."""
@@ -129,11 +130,11 @@ def watched(
     if external.is_named or not files:
         sources.append(None)
     for file in sources:
-        options = external if file is None or not external.is_named else ExternalCluster()
+        options = external if file is None or not external.is_named else ClusterOptions()
         chosen = choose_cluster(file, state, options)
-        name = chosen.wanted.name if isinstance(chosen, Cluster) else chosen.name
+        name = chosen.name
         slug = free_slug(name or "cluster", slugs)
-        place = history_file(free_slug(name or "cluster", set()), identity_of(chosen))
+        place = history_file(free_slug(name or "cluster", set()), identity_of(chosen, options))
         yield WatchedCluster(
             slug,
             chooser(chosen, state, options),
@@ -146,22 +147,19 @@ def watched(
         )
 
 
-def identity_of(chosen: AnyCluster) -> str:
+def identity_of(chosen: Cluster, options: ClusterOptions) -> str:
     """Not the cluster ID: a restore changes it, and it is not known during an outage."""
-    if isinstance(chosen, Cluster):
+    if chosen.access is None:
         return str(chosen.state.absolute())
-    return " ".join((*sorted(chosen.endpoints), chosen.pods.pods or "", chosen.pods.context or ""))
+    return " ".join((*sorted(chosen.access.endpoints), options.pods.pods, options.pods.context))
 
 
-def chooser(
-    chosen: AnyCluster, state: str | None, options: ExternalCluster
-) -> Callable[[], AnyCluster]:
+def chooser(chosen: Cluster, state: str | None, options: ClusterOptions) -> Callable[[], Cluster]:
     """Reads the cluster file each time, because it may change. A password is asked for once."""
-    if isinstance(chosen, Cluster):
-        file = str(chosen.file)
-        return lambda: choose_cluster(file, state, options)
-    known = chosen.with_password()
-    return lambda: known
+    if chosen.owns_configuration:
+        return partial(choose_cluster, str(chosen.file), state, options)
+    chosen.login()
+    return lambda: chosen
 
 
 def free_slug(name: str, taken: set[str]) -> str:

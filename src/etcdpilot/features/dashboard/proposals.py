@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.changing.dialog import require_named_removals
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.console.selecting.endpoints import execute_on, preview_on
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
@@ -27,6 +26,7 @@ from etcdpilot.model.plans.saved_plans import without_secrets
 from etcdpilot.model.plans.stored_plan import plan_to_json
 from etcdpilot.state.runs import runs
 from etcdpilot.workflows.backup.restore_nonce import new_nonce, reserve_nonce
+from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Goal
 
 if TYPE_CHECKING:
@@ -170,7 +170,7 @@ class Planner:
         reserve_nonce(proposal.nonce)
         try:
             async with change_for(proposal.action, self.cluster) as change:
-                plan = await preview_on(self.cluster.choose(), change)
+                plan = await preview(self.cluster.choose(), change)
             proposal.plan, proposal.digest, proposal.loss = outline(plan), digest(plan), plan.loss
             require_no_refusals(plan)
             require_named_removals(plan, proposal.action.removes)
@@ -186,7 +186,7 @@ class Planner:
         reserve_nonce(proposal.nonce)
         try:
             async with change_for(proposal.action, self.cluster) as change:
-                outcome = await execute_on(self.cluster.choose(), change, dialog)
+                outcome = await execute(self.cluster.choose(), change, dialog)
             if change.goal is Goal.MATCH_FILE and self.cluster.is_managed and outcome.steps:
                 require_complete(outcome)
             proposal.error = dialog.unhealthy

@@ -23,7 +23,7 @@ from etcdpilot.console.errors import unforeseen
 from etcdpilot.console.recovery.copy_table import copy_table
 from etcdpilot.console.recovery.restores import tasks_after_restore
 from etcdpilot.console.repair.terminal import RepairTerminal
-from etcdpilot.console.selecting.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.features.dashboard.repair_log import Entry, Message, RepairLog, Restored, StepResult
 from etcdpilot.libs.prompts import ask_in_own_thread
@@ -34,7 +34,7 @@ from etcdpilot.model.next_step import Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
 from etcdpilot.workflows.backup.restore import completed_restore
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 
 if TYPE_CHECKING:
@@ -105,15 +105,17 @@ class PageRepair(RepairTerminal):
             self.publish()
 
     @contextmanager
-    def select(self, file: str | None) -> Iterator[Cluster | ForeignCluster]:
-        login = ExternalCluster(user=self.call.external.user)
+    def select(self, file: str | None) -> Iterator[Cluster]:
+        login = ClusterOptions(user=self.call.external.user)
         cluster = choose_cluster(file, None, login) if file else self.cluster.choose()
-        if isinstance(cluster, ExternalCluster):
+        if not cluster.owns_configuration:
             user, password = cluster.login()
             self.run.adoption = replace(self.run.adoption, user=user or "", password=password)
-            yield ForeignCluster(cluster.config(), cluster.name, cluster.state)
-        else:
-            yield cluster
+        yield cluster
+
+    @property
+    def selected_by(self) -> str:
+        return repr(self.cluster.selection)
 
     def tell(self, advice: Advice, mark: str = "! ") -> None:
         if mark == "… ":

@@ -16,7 +16,7 @@ from etcdpilot.console.groups import flag
 from etcdpilot.console.recovery.backup_stores import Finder
 from etcdpilot.console.selecting.cluster_selection import Callback
 from etcdpilot.console.selecting.completion import complete_backups
-from etcdpilot.console.selecting.endpoints import ExternalCluster, logged_in
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
@@ -50,13 +50,13 @@ class KeyCluster(Struct, frozen=True):
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
         chosen = self.call.choose_cluster()
-        if isinstance(chosen, ExternalCluster):
+        if chosen.access:
             from etcdpilot.workflows.context.external import open_endpoints
 
-            async with open_endpoints(chosen.config()) as connection:
+            async with open_endpoints(chosen.config) as connection:
                 yield connection
         else:
-            async with logged_in(chosen, self.call.external) as context:
+            async with opened(chosen, as_it_serves=True) as context:
                 await reconsider_avoided(context.connection)
                 yield context.connection
 

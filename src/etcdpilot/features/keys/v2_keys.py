@@ -25,7 +25,7 @@ async def v2_lines(where: KeyCluster, prefix: bytes, backup: str | None) -> Asyn
 
 
 async def of_cluster(where: KeyCluster) -> list[Line]:
-    async with opened(where.call.choose_cluster(), where.call.external) as context:
+    async with opened(where.call.choose_cluster()) as context:
         hidden = v2_store.hidden_on_hosts(context.wanted, context.hosts)
         content = await v2_store.read_v2_store(context.connection, hidden)
         if content is None:

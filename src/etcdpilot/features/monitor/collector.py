@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import sys
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from copy import replace
 from datetime import UTC, datetime, timedelta
 
@@ -17,13 +17,9 @@ from msgspec import Struct
 
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.recovery.backup_stores import find_where
-from etcdpilot.console.selecting.cluster_selection import select_cluster
-from etcdpilot.console.selecting.endpoints import (
-    ExternalCluster,
-    choose_cluster,
-    described_by_file,
-    logged_in,
-)
+from etcdpilot.console.selecting.cluster_selection import selected_again
+from etcdpilot.console.selecting.endpoints import choose_cluster, opened
+from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing import rules
 from etcdpilot.diagnosing.cluster_state import statuses_of
@@ -40,7 +36,6 @@ from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
-from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
@@ -75,11 +70,10 @@ class Seldom[Value]:
 class RepeatedLook:
     """Looks at the cluster that these options select, each time as its file then says."""
 
-    def __init__(self, file: str | None, state: str | None, external: ExternalCluster) -> None:
-        self.options = external.with_password()
-        self.chosen = choose_cluster(file, state, self.options)
-        self._file = file
-        self._name = "" if isinstance(self.chosen, Cluster) else self.chosen.name
+    def __init__(self, call: Invocation) -> None:
+        self.chosen = choose_cluster(call.file, call.state, call.external.with_password())
+        self._file = call.file
+        self._name = ""  # that the members have told, if no file names the cluster
         self._full: Diagnosis | None = None  # the last one, with a look at hosts if there are any
         self._difference = DataDifference()
         self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
@@ -90,11 +84,14 @@ class RepeatedLook:
 
     async def look(self) -> ClusterLook:
         """Errors that concern the whole look are raised."""
-        now = datetime.now(UTC)
-        if isinstance(self.chosen, Cluster):
-            found = await self._with_hosts(self.chosen, now)
-        else:
-            found = await self._from_outside(self.chosen)
+        async with self._opened() as context:
+            found = await self._diagnose(context)
+            if self.chosen.owns_configuration:
+                await self._look_seldom(context, found)
+            elif any(each.answers for each in found.evidence.members):
+                self._name = found.evidence.name  # members that are all down do not tell it
+                async with self.chosen.open() as with_members:
+                    await self._look_seldom(with_members, found)
         self._difference = self._difference.after(found)
         return ClusterLook(
             self._difference.added_to(found),
@@ -108,46 +105,29 @@ class RepeatedLook:
 
     async def compare_completely(self) -> bool:
         """Compare the data whatever its size, for the following looks. Whether it is the same."""
-        if isinstance(self.chosen, Cluster):
-            chosen = select_cluster(str(self.chosen.file), str(self.chosen.state))
-            async with logged_in(chosen, self.options) as context:
-                found = await diagnose(context, Depth.METRICS, effort=Effort.COMPLETE)
-        else:
-            async with cluster_context.open_access(self.chosen.config(), self._name) as context:
-                found = await diagnose(context, Depth.HOSTS, self._full, effort=Effort.COMPLETE)
+        async with self._opened() as context:
+            found = await diagnose(context, Depth.METRICS, effort=Effort.COMPLETE)
         self._difference = self._difference.after(found)
         return bool(self._difference.equal)
 
-    async def _with_hosts(self, chosen: Cluster, now: datetime) -> Diagnosis:
-        chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
-        self.chosen = chosen
-        async with logged_in(chosen, self.options) as context:
-            if self._full is None or now - self._full.evidence.now >= HOSTS_EVERY:
-                self._full = found = await diagnose(context, Depth.HOSTS)
-            else:
-                quick = await diagnose(context, Depth.METRICS, effort=Effort.NONE)
-                found = with_findings_of_hosts(quick, self._full)
-            await self._look_seldom(context, found, has_file=True)
-        return found
+    def _opened(self) -> AbstractAsyncContextManager[ClusterContext]:
+        self.chosen = cluster = selected_again(self.chosen)
+        named = replace(cluster, wanted=replace(cluster.wanted, name=cluster.name or self._name))
+        return opened(named, as_it_serves=True, needs_members=False)
 
-    async def _from_outside(self, chosen: ExternalCluster) -> Diagnosis:
-        if old := chosen.described:
-            with suppress(EtcdpilotError):  # the timer is compared with the file as it is now
-                current = select_cluster(str(old.file), str(old.state), needs_hosts=False)
-                self.chosen = replace(chosen, described=current)
-        config = chosen.config()
-        async with cluster_context.open_access(config, self._name) as context:
-            self._full = found = await diagnose(context, Depth.HOSTS, self._full)
-        if any(each.answers for each in found.evidence.members):
-            self._name = found.evidence.name  # members that are all down do not tell it
-            async with cluster_context.open_external(config, chosen.name, chosen.state) as context:
-                await self._look_seldom(context, found, has_file=bool(chosen.name))
-        return found
+    async def _diagnose(self, context: ClusterContext) -> Diagnosis:
+        full = self._full
+        if not self.chosen.owns_configuration:  # so a full look needs no login
+            self._full = await diagnose(context, Depth.HOSTS, full)
+        elif full is None or datetime.now(UTC) - full.evidence.now >= HOSTS_EVERY:
+            self._full = await diagnose(context, Depth.HOSTS)
+        else:
+            quick = await diagnose(context, Depth.METRICS, effort=Effort.NONE)
+            return with_findings_of_hosts(quick, full)
+        return self._full
 
-    async def _look_seldom(
-        self, context: ClusterContext, found: Diagnosis, *, has_file: bool
-    ) -> None:
-        now = found.evidence.now
+    async def _look_seldom(self, context: ClusterContext, found: Diagnosis) -> None:
+        now, has_file = found.evidence.now, self.chosen.has_file
 
         async def rows() -> tuple[CertificateRow, ...]:
             return (await certificates.report(context)).rows
@@ -155,11 +135,10 @@ class RepeatedLook:
         await self._certificates.renew(now, rows)
         await self._backups.renew(now, lambda: known_backups(context, self._file, has_file))
         self._days_until_full = forecast(context, found)
-        described = described_by_file(self.chosen)
-        self._problems = current_problems(context.state, self._full or found, described)
-        if described is not None:
+        self._problems = current_problems(context.state, self._full or found, self.chosen)
+        if has_file:
             with suppress(EtcdpilotError):  # the last known deadline still counts
-                self._timer = known_timer(described)
+                self._timer = known_timer(self.chosen)
 
 
 def known_timer(chosen: Cluster) -> KnownTimer | None:

@@ -11,13 +11,7 @@ import click
 
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import Verbs, flag
-from etcdpilot.console.selecting.endpoints import (
-    AnyCluster,
-    absolute,
-    described_by_file,
-    from_anywhere,
-    opened,
-)
+from etcdpilot.console.selecting.endpoints import absolute, from_anywhere, opened
 from etcdpilot.console.selecting.invocation import (
     DRY_RUN,
     ENDPOINTS_ONLY,
@@ -94,7 +88,7 @@ def scrape(
     from etcdpilot.workflows.timers.exporter_service import reached_at
 
     chosen, cluster = monitored_cluster(call)
-    address = "" if without_export else reached_at(described_by_file(chosen), export_address)
+    address = "" if without_export else reached_at(chosen, export_address)
     files = files_for(chosen, cluster, certificates, owner, in_place=in_place)
     about = (
         f"How Prometheus collects the metrics of {cluster.name}. Add these jobs to `scrape_configs` in prometheus.yml,\n"
@@ -169,7 +163,7 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
     from etcdpilot.features.monitor.collector import RepeatedLook
     from etcdpilot.features.monitor.exporter import serve, write_once
 
-    looks = RepeatedLook(call.file, call.state, call.external)
+    looks = RepeatedLook(call)
 
     def announce(**result: str) -> None:
         if call.wants_json and textfile != "-":
@@ -182,16 +176,16 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
         asyncio.run(serve(looks, listen, every, lambda url: announce(url=url)))
 
 
-def monitored_cluster(call: Invocation) -> tuple[AnyCluster, MonitoredCluster]:
+def monitored_cluster(call: Invocation) -> tuple[Cluster, MonitoredCluster]:
     from etcdpilot.features.monitor.targets import of_cluster_file, of_external_cluster
 
     chosen = call.choose_cluster()
-    anywhere = from_anywhere(chosen)
-    if isinstance(chosen, Cluster):
+    anywhere = from_anywhere(chosen, call.external)
+    if chosen.owns_configuration:
         return chosen, of_cluster_file(chosen.wanted, anywhere)
 
     async def found() -> MonitoredCluster:
-        async with opened(chosen, call.external) as context:
+        async with opened(chosen) as context:
             endpoints = context.connection.endpoints
             return of_external_cluster(
                 context.wanted.name, context.wanted.names, endpoints, anywhere
@@ -201,7 +195,7 @@ def monitored_cluster(call: Invocation) -> tuple[AnyCluster, MonitoredCluster]:
 
 
 def files_for(
-    chosen: AnyCluster,
+    chosen: Cluster,
     cluster: MonitoredCluster,
     certificates: Path | None,
     owner: str | None,
@@ -212,7 +206,8 @@ def files_for(
 
     if not any(target.secure for target in cluster.targets):
         return ClientFiles()
-    if isinstance(chosen, Cluster):
+    access = chosen.access
+    if access is None:
         from etcdpilot.features.monitor.client_certificate import access_warning, client_files
         from etcdpilot.workflows.doctor.timers import renewal_warning
 
@@ -222,9 +217,9 @@ def files_for(
         if closed := renewal_warning(chosen.wanted, chosen.state):
             say(closed, err=True)
         return files
-    if chosen.in_pods and not chosen.cacert:
+    if chosen.pods and not access.cacert:
         warn(
             "Prometheus needs these certificates as files. Name them with --cacert, --cert and --key."
         )
-    given = (chosen.cacert, chosen.cert, chosen.key)
+    given = (access.cacert, access.cert, access.key)
     return ClientFiles(*map(absolute, given))

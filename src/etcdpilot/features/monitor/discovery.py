@@ -14,8 +14,8 @@ from http import HTTPStatus
 from urllib.parse import parse_qs
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-from etcdpilot.console.selecting.cluster_selection import select_cluster
-from etcdpilot.console.selecting.endpoints import AnyCluster, ExternalCluster, logged_in, opened
+from etcdpilot.console.selecting.cluster_selection import selected_again
+from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.features.monitor.scrape_config import TARGETS_PATH, target_group
 from etcdpilot.features.monitor.targets import Target, at, of_external_cluster, target_of
 from etcdpilot.model.addresses import MemberUrl
@@ -33,8 +33,8 @@ LIST_SECONDS = 3.0
 class PresentTargets:
     """Holds the last known targets. They stay while no member answers, so that alerts fire."""
 
-    def __init__(self, chosen: AnyCluster, options: ExternalCluster) -> None:
-        self._chosen, self._options = chosen, options
+    def __init__(self, chosen: Cluster) -> None:
+        self._chosen = chosen
         self.cluster = ""
         self.targets: tuple[Target, ...] = ()
         self.was_asked = False  # by Prometheus, since the last renewal
@@ -43,15 +43,15 @@ class PresentTargets:
         """A failure is not reported, because the next look at the cluster meets it too."""
         self.was_asked = False
         with suppress(EtcdpilotError):
-            if isinstance(self._chosen, Cluster):
+            if self._chosen.owns_configuration:
                 await self._ask_own_members(self._chosen)
             else:
                 await self._ask_external_members(self._chosen)
 
     async def _ask_own_members(self, chosen: Cluster) -> None:
         with suppress(EtcdpilotError):  # a mistake in the file leaves the last valid one
-            self._chosen = chosen = select_cluster(str(chosen.file), str(chosen.state))
-        async with logged_in(chosen, self._options) as context:
+            self._chosen = chosen = selected_again(chosen)
+        async with opened(chosen, as_it_serves=True) as context:
             wanted = chosen.wanted
             with suppress(EtcdpilotError):
                 wanted = as_applied(wanted, context.state)
@@ -65,8 +65,8 @@ class PresentTargets:
                 listed = await members.list(linearizable=False, timeout=LIST_SECONDS)
         self.targets = targets_of_members(listed.members, wanted)
 
-    async def _ask_external_members(self, chosen: ExternalCluster) -> None:
-        async with opened(chosen, self._options) as context:
+    async def _ask_external_members(self, chosen: Cluster) -> None:
+        async with opened(chosen) as context:
             name, endpoints = context.wanted.name, context.connection.endpoints
             found = of_external_cluster(name, context.wanted.names, endpoints, Selection())
         self.cluster, self.targets = name, found.targets or self.targets

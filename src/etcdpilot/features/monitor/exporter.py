@@ -54,7 +54,7 @@ async def serve(
 ) -> NoReturn:
     """Until it is ended. If a look fails, the metrics of the one before stay, with their time."""
     latest = Latest(await looks.look())
-    present = PresentTargets(looks.chosen, looks.options)
+    present = PresentTargets(looks.chosen)
     await present.renew()
     start(listen, latest.registry, present)
     click.echo(f"Metrics: http://{listen}/metrics", err=True)

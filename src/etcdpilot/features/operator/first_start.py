@@ -235,4 +235,4 @@ async def restore_first(
             source = source_of(read_request(f"restore {words}"), cluster)
             snapshot = (await stack.enter_async_context(source)).snapshot
         change = restoring(cluster.state, snapshot, RestoreOptions())
-        await execute(cluster.file, cluster.state, change, StatusDialog(report))
+        await execute(cluster, change, StatusDialog(report))

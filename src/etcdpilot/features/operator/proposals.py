@@ -311,10 +311,10 @@ async def plan_or_carry_out(report: ResourceReport, cluster: Cluster, wish: Appr
     state = StateFolder(cluster.state)
     gate = ApprovalGate(report, may_pause=wish.change is not None, wish=wish, state=state)
     if wish.change is not None:
-        await execute(cluster.file, cluster.state, change_for(wish.change), gate)
+        await execute(cluster, change_for(wish.change), gate)
         drop_proposal(state, wish.change.key)
     elif (request := read_request(wish.request)).verb == DESTROY:
-        await destroy(cluster.file, cluster.state, frozenset(request.values("--lost")), gate)
+        await destroy(cluster, frozenset(request.values("--lost")), gate)
     elif request.verb == RECOVER_QUORUM:
         await recover(request, cluster, gate)
     elif request.verb == ACCEPT_LOSS:
@@ -374,4 +374,4 @@ async def restore(request: OperatorRequest, cluster: Cluster, gate: ApprovalGate
             gate.wish = replace(gate.wish, request=source.pinned.text, warnings=warnings)
         restoring = SnapshotRestore(snapshot, options_of(request))
         gate.restore = lambda: restoring.restore
-        await execute(cluster.file, cluster.state, restoring.change, gate)
+        await execute(cluster, restoring.change, gate)

@@ -412,7 +412,7 @@ class Round:
             dialog = StatusDialog(self.report) if self.invalid else SpecDialog(self.report)
             with self.trying("setback", lambda: dialog.has_begun):
                 await self.regain_quorum()
-                require_complete(await execute(cluster.file, cluster.state, change, dialog))
+                require_complete(await execute(cluster, change, dialog))
             self.report.write(applied)
 
     async def regain_quorum(self) -> None:
@@ -424,7 +424,7 @@ class Round:
                 async with cluster.open() as context:
                     plan = await plan_if_allowed(context, up)
                 if not (plan.start.quorum.holds or only_waits(plan)):
-                    await execute(cluster.file, cluster.state, up, StatusDialog(self.report))
+                    await execute(cluster, up, StatusDialog(self.report))
 
     async def start_members(self) -> None:
         """A spec that is refused, or whose change waits, must not keep stopped members down."""
@@ -437,7 +437,7 @@ class Round:
         waits = self.report.status.get("appliedGeneration", valid) != valid and not self.changed
         if can_start and (is_refused or waits):
             self.changed, self.status, dialog = True, None, StatusDialog(self.report)
-            await execute(self.cluster.file, self.cluster.state, changes.up(), dialog)
+            await execute(self.cluster, changes.up(), dialog)
 
     async def maintain(self) -> None:
         is_sick = self.status is None or not self.status.healthy or bool(self.problems)

@@ -119,7 +119,7 @@ class RoundUpkeep:
 
     async def change(self, change: Change, policy: Dialog) -> ChangeOutcome:
         dialog = StatusDialog(self.report, policy)
-        outcome = await execute(self.cluster.file, self.cluster.state, change, dialog)
+        outcome = await execute(self.cluster, change, dialog)
         self.has_repaired |= dialog.has_begun
         return outcome
 

@@ -17,13 +17,8 @@ import click
 from msgspec.structs import asdict
 
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.cluster_selection import select_cluster
-from etcdpilot.console.selecting.endpoints import (
-    AnyCluster,
-    ExternalCluster,
-    choose_cluster,
-    opened,
-)
+from etcdpilot.console.selecting.cluster_selection import selected_again
+from etcdpilot.console.selecting.endpoints import choose_cluster, opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
@@ -56,16 +51,13 @@ def top(call: Invocation, no_writes: bool) -> None:
     READ is the time of a linearizable read. The p99 of WAL fsync and of backend commits is
     estimated as in the dashboard and in Prometheus. Press q to quit. Without a terminal, it
     prints one view and exits."""
-    external = call.external.with_password()
-    chosen = choose_cluster(call.file, call.state, external)
+    chosen = choose_cluster(call.file, call.state, call.external.with_password())
     on_screen = sys.stdout.isatty() and not call.wants_json
     if not on_screen:
-        print_once(
-            asyncio.run(one_view(chosen, external, no_writes=no_writes)), as_json=call.wants_json
-        )
+        print_once(asyncio.run(one_view(chosen, no_writes=no_writes)), as_json=call.wants_json)
         return
     with suppress(KeyboardInterrupt):
-        asyncio.run(live(chosen, external, no_writes=no_writes))
+        asyncio.run(live(chosen, no_writes=no_writes))
 
 
 class Watching:
@@ -122,10 +114,8 @@ class Watching:
 
 
 @asynccontextmanager
-async def watching(
-    chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool
-) -> AsyncIterator[Watching]:
-    async with opened(chosen, external) as context:
+async def watching(chosen: Cluster, *, no_writes: bool) -> AsyncIterator[Watching]:
+    async with opened(chosen) as context:
         found = Watching(context, no_writes=no_writes)
         try:
             yield found
@@ -133,25 +123,24 @@ async def watching(
             await found.close()
 
 
-async def one_view(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool) -> TopScreen:
+async def one_view(chosen: Cluster, *, no_writes: bool) -> TopScreen:
     """Of the next seconds: a rate needs two samples."""
-    async with watching(chosen, external, no_writes=no_writes) as found:
+    async with watching(chosen, no_writes=no_writes) as found:
         await found.view()
         await asyncio.sleep(SECONDS)
         return await found.view()
 
 
-async def live(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool) -> None:
+async def live(chosen: Cluster, *, no_writes: bool) -> None:
     """Until q is pressed. The cluster is opened again when members were added or removed."""
     from rich.live import Live
 
     over = asyncio.Event()
     with keys(over), Live(screen=True, auto_refresh=False) as screen:
         while not over.is_set():
-            async with watching(chosen, external, no_writes=no_writes) as found:
+            async with watching(chosen, no_writes=no_writes) as found:
                 await until_members_change(found, screen, over)
-            if isinstance(chosen, Cluster):
-                chosen = select_cluster(str(chosen.file), str(chosen.state))
+            chosen = selected_again(chosen)
 
 
 async def until_members_change(found: Watching, screen: Live, over: asyncio.Event) -> None:

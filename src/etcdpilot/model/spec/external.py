@@ -28,11 +28,15 @@ NO_SSH = Ssh("", 22, "", HostKeys.STRICT, "")
 NO_PATHS = Paths("", "", "", "", "")
 NO_SERVICE = Service("", ServiceStyle.FLAGS, "", False, "", ())
 NO_TIME = timedelta()
+UNKNOWN = RosterEntry("unknown", (), ())
 
 
 def external_cluster(
-    name: str, access: ClientAccess, members: tuple[RosterEntry, ...]
+    name: str, access: ClientAccess, members: tuple[RosterEntry, ...] = ()
 ) -> ClusterSpec:
+    """Until the `members` are known, the endpoints stand for them."""
+    if not members:
+        members = tuple(RosterEntry(url, (), (url,)) for url in dict.fromkeys(access.endpoints))
     encrypted = any(url.startswith("https:") for url in access.endpoints)
     return ClusterSpec(
         name=name,
@@ -43,7 +47,7 @@ def external_cluster(
         token="",
         tls=certificates_of_others(TlsMode.MUTUAL if encrypted else TlsMode.OFF),
         timers="default",
-        members=tuple(external_member(entry) for entry in members),
+        members=tuple(external_member(entry) for entry in members or (UNKNOWN,)),
         access=access,
     )
 

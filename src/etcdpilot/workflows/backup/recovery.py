@@ -375,7 +375,7 @@ def recovery_change(cluster: Cluster, recovery: QuorumRecovery) -> Iterator[Chan
 async def recover_quorum(cluster: Cluster, recovery: QuorumRecovery, dialog: Dialog) -> None:
     """Plan, confirm and apply a recovery, then delete the copies that it does not need."""
     with recovery_change(cluster, recovery) as change:
-        await execute(cluster.file, cluster.state, change, dialog)
+        await execute(cluster, change, dialog)
 
 
 async def counts_on_v2_export(context: ClusterContext, collector: SurvivorCollector) -> bool:

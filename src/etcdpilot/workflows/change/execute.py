@@ -13,9 +13,7 @@ and all of them run under the same lock.
 from collections.abc import Callable
 from contextlib import AsyncExitStack
 from copy import replace
-from pathlib import Path
 
-from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -36,32 +34,33 @@ from etcdpilot.workflows.change.plan_loop import (
 )
 from etcdpilot.workflows.change.stages import run_external_stage, run_stage
 from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import LockedContext
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 
 
 async def execute(
-    path: Path,
-    root: Path,
+    cluster: Cluster,
     change: Change,
     dialog: Dialog,
     show_outcome: Callable[[ChangeOutcome], None] = lambda outcome: None,
 ) -> ChangeOutcome:
     """Lock the cluster, then plan and apply each stage of a change. Return the last outcome.
 
-    `path` is the cluster file, and `root` the state directory. `show_outcome` is called after each
-    stage.
+    The cluster file is read again under the lock. `show_outcome` is called after each stage.
 
     Raises Refused if another controller is at work, if the plan is not safe, or if the user
     declines; StalePlanError if the cluster or its file keep changing; HostFailed and ClusterFailed
     if a step fails, or the cluster is worse off than planned. Running it again continues.
     """
     if IS_DRY_RUN.get():
-        plan = await preview(path, root, change)
+        plan = await preview(cluster, change)
         require_as_saved(plan, change.expected)
         later = "This is the first stage. Any further ones are planned when it is done."
         raise DryRunEnded(later if change.then else "", plan)
-    clock = SystemClock()
+    if not cluster.owns_configuration:
+        return await execute_through_etcd(cluster, change, dialog)
+    path, root, clock = cluster.file, cluster.state, SystemClock()
     async with AsyncExitStack() as exit_stack:
         state = exit_stack.enter_context(locked(StateFolder(root), change.title, clock.now()))
         record = exit_stack.enter_context(recorded(state, change.title, clock.now))
@@ -152,14 +151,10 @@ async def next_stage_of_ca_change(stage: Stage, outcome: ChangeOutcome) -> Chang
     return again if has_more else None
 
 
-async def execute_external(
-    config: ClientConfig, name: str, root: Path | None, change: Change, dialog: Dialog
-) -> ChangeOutcome:
-    """Lock, plan and apply a change of an external cluster: one that has no cluster file."""
+async def execute_through_etcd(cluster: Cluster, change: Change, dialog: Dialog) -> ChangeOutcome:
+    """Make a change that edits no file. It connects first, because the ID names the state."""
     assert change.then is None
-    async with cluster_context.open_external(config, name, root) as opened:
-        if IS_DRY_RUN.get():
-            raise DryRunEnded("", await plan_if_allowed(opened, change))
+    async with cluster.open() as opened:
         with (
             locked(opened.state, change.title, opened.clock.now()) as state,
             recorded(state, change.title, opened.clock.now) as record,
@@ -168,23 +163,26 @@ async def execute_external(
                 return await run_external_stage(Stage(context, change, dialog, record))
 
 
-async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None = None) -> Plan:
+async def preview(cluster: Cluster, change: Change, dialog: Dialog | None = None) -> Plan:
     """Return the plan that `execute` would show first, without locking or writing anything.
 
     With a `dialog`, raise Refused unless the plan is safe, and the user agrees to it.
     """
+    if not cluster.owns_configuration:
+        async with cluster.open() as context:
+            return await plan_if_allowed(context, change)
     try:
-        return await first_plan(path, root, change, dialog)
+        return await first_plan(cluster, change, dialog)
     except NeedsEdit as needed:
-        return await first_plan(path, root, needed.amend(change), dialog)
+        return await first_plan(cluster, needed.amend(change), dialog)
 
 
-async def first_plan(path: Path, root: Path, change: Change, dialog: Dialog | None) -> Plan:
+async def first_plan(cluster: Cluster, change: Change, dialog: Dialog | None) -> Plan:
     """Read the cluster file and plan a change once, without a lock. A `dialog` is asked."""
-    state = StateFolder(root)
-    file = await read_and_edit(path, state, change)
-    cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
-    async with cluster as context, outdated_before_errors(context):
+    state = StateFolder(cluster.state)
+    file = await read_and_edit(cluster.file, state, change)
+    edited = cluster_context.open_cluster(file.wanted, state, file.warnings)
+    async with edited as context, outdated_before_errors(context):
         await still_lost(context, change.lost)
         context.waived = change.waived
         planning = plan_if_allowed(context, file.limiting(change))

@@ -131,7 +131,7 @@ def upgrade(
 
 
 def member_add(
-    cluster: Cluster | None,
+    cluster: Cluster,
     name: str,
     host: str | None = None,
     *,
@@ -141,7 +141,7 @@ def member_add(
 ) -> Change:
     from etcdpilot.workflows.members import membership
 
-    if cluster is not None:
+    if cluster.owns_configuration:
         name, host, port_in_url = membership.newcomer(cluster.wanted, name, host)
         peer_port = peer_port or port_in_url
     elif client_port or peer_port or extra_name:
@@ -152,17 +152,17 @@ def member_add(
     return repair_first(membership.add(name, host, client_port, peer_port, tuple(extra_name)))
 
 
-def member_remove(cluster: Cluster | None, name: str) -> Change:
+def member_remove(cluster: Cluster, name: str) -> Change:
     from etcdpilot.workflows.members import membership
 
     name = membership.name_of(name, cluster)
-    if cluster is not None and cluster.wanted.abilities.follows_manager:
+    if cluster.wanted.abilities.follows_manager:
         return membership.dismiss(name)
     return repair_first(membership.remove(name))
 
 
 def member_replace(
-    cluster: Cluster | None,
+    cluster: Cluster,
     name: str,
     host: str | None = None,
     *,
@@ -175,7 +175,7 @@ def member_replace(
     return repair_first(membership.replace(name, host, checks))
 
 
-def member_update(cluster: Cluster | None, name: str, host: str) -> Change:
+def member_update(cluster: Cluster, name: str, host: str) -> Change:
     from etcdpilot.workflows.members import membership
 
     name = membership.name_of(name, cluster)

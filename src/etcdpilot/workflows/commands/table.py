@@ -59,13 +59,13 @@ class NeedsCommandLine(SpecError):
     """The table has no change for a command as it is written."""
 
 
-def open_change(command: Command, cluster: Cluster | None) -> AbstractAsyncContextManager[Change]:
+def open_change(command: Command, cluster: Cluster) -> AbstractAsyncContextManager[Change]:
     """Return a block with the change that `command` makes. Its temporary files end with the block.
 
-    `cluster` is None if etcdpilot does not manage the hosts. Raises NeedsCommandLine if the command
-    has no row, has a placeholder, or has a word that its row does not take, such as `-f`.
+    Raises NeedsCommandLine if the command has no row for this cluster, has a placeholder, or has a
+    word that its row does not take, such as `-f`.
     """
-    rows = WITHOUT_HOSTS if cluster is None else TABLE
+    rows = TABLE if cluster.owns_configuration else WITHOUT_HOSTS
     if command.verb not in rows:
         raise needs_command_line(command, "it is not a single change of this cluster")
     build = rows[command.verb]

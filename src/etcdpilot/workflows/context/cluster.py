@@ -1,8 +1,10 @@
-"""The cluster that a command is about: its file, and its state directory."""
+"""The cluster that a command is about, however the user has selected it."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,31 +12,123 @@ from msgspec import Struct
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import IMPORTING
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.model.spec.managers import Manager
+    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.over_pods import FoundPods
+
+
+def no_login() -> tuple[str | None, str]:
+    return None, ""
 
 
 class Cluster(Struct, frozen=True):
-    """A cluster file with its contents and its state directory."""
+    """Holds what is known of a cluster before any member is asked.
 
-    file: Path
-    wanted: ClusterSpec
-    state: Path
-    warnings: tuple[Problem, ...]
+    Ask it for the ability that you need: `has_file`, `owns_configuration`, the `installed` members
+    whose machines can be read, or its `pods`.
+    """
+
+    path: Path | None  # of its cluster file
+    wanted: ClusterSpec  # without a file, it has no name, and says nothing about the members
+    root: Path | None  # its state directory; without a file, that is named after its ID
+    warnings: tuple[Problem, ...] = ()
+    access: ClientAccess | None = (
+        None  # endpoints and certificate files, unless our records have them
+    )
+    found: ClientConfig | None = None  # on its hosts, or in its containers or pods
+    pods: FoundPods | None = None
+    login: Callable[[], tuple[str | None, str]] = no_login  # user and password; it may ask a person
+    ca_key: str = ""  # a file on this machine, with which a repair can sign certificates
+
+    @classmethod
+    def without_file(cls, access: ClientAccess) -> Cluster:
+        from etcdpilot.model.spec.external import external_cluster
+
+        return cls(None, external_cluster("", access), None, access=access)
+
+    @classmethod
+    def at(cls, config: ClientConfig) -> Cluster:
+        """Return the cluster that a client with this configuration reaches."""
+        return cls.without_file(ClientAccess(config.endpoints)).reached_by(config)
+
+    @property
+    def name(self) -> str:
+        return self.wanted.name
+
+    @property
+    def has_file(self) -> bool:
+        return self.path is not None
+
+    @property
+    def owns_configuration(self) -> bool:
+        """Tell whether etcdpilot writes the members' files and services, from the cluster file."""
+        return self.wanted.has_hosts
+
+    @property
+    def file(self) -> Path:
+        assert self.path is not None, "ask `has_file` first"
+        return self.path
+
+    @property
+    def state(self) -> Path:
+        assert self.root is not None, "ask `has_file` first"
+        return self.root
 
     @property
     def places(self) -> RecordPlaces:
         return StateFolder(self.state).places
 
-    def open(self) -> AbstractAsyncContextManager[ClusterContext]:
-        from etcdpilot.workflows.context.cluster_context import open_cluster
+    @property
+    def config(self) -> ClientConfig:
+        """Read the files of `access` and the password. Raises SpecError if one is missing."""
+        from etcdpilot.workflows.context.external import config_of, with_given
 
-        return open_cluster(self.wanted, self.state, self.warnings)
+        assert self.access is not None, "our records lead to this cluster"
+        user, password = self.login()
+        access = replace(self.access, user=user or "")
+        if self.found is None:
+            return replace(config_of(access, password), state=self.root)
+        return with_given(self.found, config_of(replace(access, endpoints=()), password))
+
+    @property
+    def installed(self) -> tuple[InstalledMember, ...]:
+        """List the members that somebody else has installed, as far as their machines are read."""
+        return self.without_login().config.installed if self.access else ()
+
+    @property
+    def manager(self) -> Manager:
+        from etcdpilot.model.state.installed import manager_of
+
+        return manager_of(self.installed) if self.access else self.wanted.manager
+
+    def without_login(self) -> Cluster:
+        """Return the cluster for a command that must not ask for a password."""
+        return replace(self, login=no_login)
+
+    def reached_by(self, config: ClientConfig) -> Cluster:
+        return replace(self, access=ClientAccess(config.endpoints), found=config, login=no_login)
+
+    def as_found_now(self) -> Cluster:
+        """Read `config` once, so that all later uses see the same members and certificates."""
+        return self.reached_by(self.config) if self.access else self
+
+    def open(self, *, needs_members: bool = True) -> AbstractAsyncContextManager[ClusterContext]:
+        """Connect to the cluster. This writes nothing.
+
+        If no cluster file lists the members, one of them has to answer. Without `needs_members`,
+        none is asked, and the endpoints stand for them.
+        """
+        from etcdpilot.workflows.context.cluster_context import open_selected
+
+        return open_selected(self, needs_members=needs_members)
 
 
 def lacks_state(wanted: ClusterSpec, root: Path) -> bool:

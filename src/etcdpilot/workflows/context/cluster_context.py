@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.model.steps.volume_steps import ChangeVolumes
     from etcdpilot.state.journal import Journal
+    from etcdpilot.workflows.context.cluster import Cluster
 
 
 # these warnings about a release are shown only when members are created with it
@@ -131,7 +132,10 @@ def with_lock(context: ClusterContext, held: LockedState) -> LockedContext:
 async def open_cluster(
     wanted: ClusterSpec, state: StateFolder | Path, warnings: tuple[Problem, ...] = ()
 ) -> AsyncIterator[ClusterContext]:
-    """Writes nothing: what it finds out is only assumed. Closes all connections at the end."""
+    """Open one version of a cluster file with its records, such as the edited one of a change.
+
+    Writes nothing: what it finds out is only assumed. Closes all connections at the end.
+    """
     state = state_of(wanted, state) if isinstance(state, Path) else state
     assert state.places.is_shared or wanted.pods is None, "the folder was opened without `state_of`"
     hosts = hosts_of(wanted)
@@ -257,58 +261,58 @@ def with_retired(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
 
 
 @asynccontextmanager
-async def open_external(
-    config: ClientConfig, name: str = "", root: Path | None = None
-) -> AsyncIterator[ClusterContext]:
-    """An external cluster. Its members come from etcd, and their hosts cannot be reached.
+async def open_selected(cluster: Cluster, *, needs_members: bool) -> AsyncIterator[ClusterContext]:
+    """See `Cluster.open`. Without a cluster file, the name and the state follow from the ID."""
+    if cluster.access is None:
+        async with open_cluster(cluster.wanted, cluster.state, cluster.warnings) as context:
+            user, password = cluster.login()
+            if user:
+                context.connection.log_in_as(user, password)
+            yield context
+        return
 
-    Its name and its state directory `root` come from a cluster file. Without one, both are named
-    after its ID.
-    """
-    from etcdpilot.model.rewording import for_external_cluster
     from etcdpilot.model.spec.external import external_cluster
-    from etcdpilot.workflows.context.external import open_members
+    from etcdpilot.workflows.context.external import open_endpoints
 
-    async with open_members(config) as (found, connection):
-        known = found.roster.cluster
+    config = cluster.config
+    async with open_endpoints(config) as connection:
+        entries: tuple[RosterEntry, ...] = ()
+        name, identity = cluster.name, None
+        if needs_members:
+            from etcdpilot.observing.members.external import find_cluster
+
+            found = await find_cluster(connection)
+            connection.use(found.endpoints)
+            entries, name = found.members, name or found.roster.cluster
+            ids = tuple((entry.name, entry.id) for entry in entries)
+            identity = Identity(name, "", found.roster.cluster, ids, formed=True)
         access = ClientAccess(config.endpoints, user=config.user or "")
-        wanted = external_cluster(name or known, access, found.members)
-        ids = tuple((entry.name, entry.id) for entry in found.members)
+        wanted = external_cluster(name, access, entries)
+        root = cluster.root or root_without_file(identity.cluster_id if identity else "")
         context = ClusterContext(
             wanted,
-            StateFolder(root or root_without_file(known)),
+            StateFolder(root),
             hosts_of(wanted),
             connection,
-            external_identity=Identity(wanted.name, "", known, ids, formed=True),
+            external_identity=identity,
             installed=config.installed,
             access=config,
         )
         try:
             yield context
         except EtcdpilotError as error:
-            # Only a cluster file says where to look for the latest backup.
-            newest = None if name else context.state.read(LAST_BACKUP)
-            error.advice = for_external_cluster(
-                error.advice, manager_of(config.installed), newest.where if newest else ""
-            )
+            if needs_members:
+                advise_without_hosts(error, context, has_file=cluster.has_file)
             raise
 
 
-@asynccontextmanager
-async def open_access(
-    config: ClientConfig, name: str = "", root: Path | None = None
-) -> AsyncIterator[ClusterContext]:
-    """An external cluster whose members were not asked yet, so that none has to answer."""
-    from etcdpilot.model.spec.external import external_cluster
-    from etcdpilot.workflows.context.external import open_endpoints
+def advise_without_hosts(error: EtcdpilotError, context: ClusterContext, *, has_file: bool) -> None:
+    """Replace advice that needs the hosts. Only a cluster file says where the latest backup is."""
+    from etcdpilot.model.rewording import for_external_cluster
 
-    entries = tuple(RosterEntry(url, (), (url,)) for url in config.urls)
-    wanted = external_cluster(name, ClientAccess(config.endpoints, user=config.user or ""), entries)
-    state = StateFolder(root or root_without_file(""))
-    async with open_endpoints(config) as connection:
-        yield ClusterContext(
-            wanted, state, hosts_of(wanted), connection, installed=config.installed, access=config
-        )
+    newest = None if has_file else context.state.read(LAST_BACKUP)
+    manager = manager_of(context.installed)
+    error.advice = for_external_cluster(error.advice, manager, newest.where if newest else "")
 
 
 def keep_assumed(context: ClusterContext, command: str) -> None:

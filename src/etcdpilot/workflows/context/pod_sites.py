@@ -12,16 +12,15 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.workflows.context.copy_sites import ON_VOLUME, CopySite, installed_sites, place_of
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.over_pods import FoundPods
 
 
-def foreign_sites(
-    config: ClientConfig, found: FoundPods | None, tools_image: str
-) -> list[CopySite]:
+def foreign_sites(cluster: Cluster, tools_image: str) -> list[CopySite]:
     """List the volumes of the pods that were found, or else the data directories on hosts."""
+    found = cluster.pods
     if found is None:
-        return installed_sites(config.installed)
+        return installed_sites(cluster.installed)
     sites = []
     for at, member in enumerate(found.config.installed):
         shell = partial(chart_shell, found, at, tools_image)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 from etcdpilot.diagnosing.members.by_hand import OneStart, new_root_password
-from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
 from etcdpilot.model.plans.plans import Plan
@@ -20,7 +19,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_record
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.change.planning_input import look
-from etcdpilot.workflows.context.cluster_context import ClusterContext, open_access
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
 
 
@@ -43,12 +43,12 @@ def password_recovery(*, may_interrupt: bool) -> Change:
     return Change("recover password", plan=plan, waived=waived, goal=Goal.KEEP_HEALTHY)
 
 
-async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
+async def steps_by_hand(cluster: Cluster) -> EtcdpilotError:
     """Diagnose an external cluster, and return the error that says how to set root's password.
 
     etcdpilot cannot set it there. See `password_refusal` for the cases.
     """
-    async with open_access(config) as context:
+    async with cluster.open(needs_members=False) as context:
         diagnosis = await diagnose(context, Depth.HOSTS)
     return password_refusal(diagnosis.evidence)
 

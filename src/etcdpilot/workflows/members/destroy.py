@@ -56,13 +56,14 @@ from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.open_operations import forget_destruction
 from etcdpilot.workflows.change.purposes import every_edit
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.destroyed_clusters import ARCHIVE
 from etcdpilot.workflows.context.machines import left_machines
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.context.cluster import Cluster
 
 
 class Destroyed(Struct, frozen=True):
@@ -182,21 +183,20 @@ def kept_names(destroyed: Destroyed, wanted: ClusterSpec) -> dict[str, str]:
 
 
 async def destroy(
-    path: Path,
-    root: Path,
+    cluster: Cluster,
     gone: frozenset[str],
     dialog: Dialog,
     *,
     only_host: str = "",
     former: tuple[Former, ...] = (),
 ) -> Destroyed | None:
-    """Remove the cluster of the file at `path`. None if nothing of it was left. `only_host` and
+    """Remove the cluster of a cluster file. None if nothing of it was left. `only_host` and
     `former`: see `free_host`.
 
     Raises Refused if the user declines, and HostFailed if a host cannot be reached; running it
     again continues.
     """
-    destruction = Destruction(gone, only_host, former)
+    destruction, root = Destruction(gone, only_host, former), cluster.state
     cron_line = StateFolder(root).read(SCHEDULES).cron_line
     known, existed = StateFolder(root).identity() is not None, root.exists()
     change = Change(
@@ -208,7 +208,7 @@ async def destroy(
         applies=every_edit,  # it configures nothing, and frees the hosts of the file and the state
         agreement=Agreement.GOAL_AND_SEQUEL if known else Agreement.GOAL,
     )
-    outcome = await execute(path, root, change, dialog)
+    outcome = await execute(cluster, change, dialog)
     require_all_reached(destruction.not_reached, only_host)
     if outcome.wanted.pods is not None:
         if not (known or outcome.steps):
@@ -313,8 +313,8 @@ async def free_host(
             "members": [{"name": "former-member", "host": host}],
         }
         file.write_text(json.dumps(text))
-        root = Path(scratch) / "state"
-        return await destroy(file, root, frozenset(), dialog, only_host=host, former=former)
+        stand_in = Cluster(file, read_file(file)[0], Path(scratch) / "state")
+        return await destroy(stand_in, frozenset(), dialog, only_host=host, former=former)
 
 
 def replaced_identities(state: StateFolder) -> tuple[Former, ...]:

@@ -24,7 +24,8 @@ from etcdpilot.workflows.change.interface import Change, Dialog, Goal
 from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.change.plan_loop import Stage
 from etcdpilot.workflows.change.stages import run_external_stage
-from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.members.correction_plans import label_of, plan_corrections
 
@@ -97,7 +98,7 @@ async def open_installed(
         }
         avoided |= strays(clusters, set(urls.values()))
         if endpoints := tuple(url for url in clusters if url not in avoided):
-            async with open_external(replace(config, endpoints=endpoints)) as context:
+            async with Cluster.at(replace(config, endpoints=endpoints)).open() as context:
                 ways = context.connection.endpoints.items()
                 context.connection.use({name: x for name, x in ways if str(x) not in avoided})
                 yield context

@@ -329,10 +329,10 @@ DEFAULT_PEER_PORT = 2380
 NO_MEMBER = "0"  # is replaced if only the pod is left, which may be on a lost node
 
 
-def name_of(name: str, cluster: Cluster | None) -> str:
+def name_of(name: str, cluster: Cluster) -> str:
     """Return the member's name if `name` is its ID, as etcdctl prints it, and otherwise `name`."""
-    if cluster is None or name in cluster.wanted.names:
-        return name
+    if name in cluster.wanted.names or not cluster.owns_configuration:
+        return name  # without our records, only the members know their IDs
     identity = StateFolder(cluster.state).identity()
     return name if identity is None else identity.name_of(name)
 

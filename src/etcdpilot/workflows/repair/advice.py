@@ -23,7 +23,6 @@ from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.model.step_wording import in_words_of_cause, worded_for
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.cluster import Cluster
@@ -41,29 +40,28 @@ async def with_next_step(
     Any other diagnosis is returned unchanged. While our own change has members stopped, the next
     step is to wait. If a host that was declared lost has answered, its record ends.
     """
-    from etcdpilot.workflows.change.lost_hosts import record_returns
+    if cluster.owns_configuration:
+        from etcdpilot.workflows.change.lost_hosts import record_returns
 
-    record_returns(context, "doctor")
+        record_returns(context, "doctor")
     if not diagnosis.is_bad:
         return diagnosis  # without the imports of all planners
     if waiting := during_change(diagnosis):
         return waiting
+    if context.access is not None:
+        return await with_foreign_step(cluster.reached_by(context.access), diagnosis)
     step = await advised_step(cluster, context, diagnosis)
     assert step is not None
     return replace(diagnosis, findings=worded_for(step, diagnosis.findings), next_step=step)
 
 
-async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diagnosis:
-    """Add to a bad diagnosis of a cluster without a cluster file what `repair` would do next."""
-    if not diagnosis.is_bad:
-        return diagnosis
-    if waiting := during_change(diagnosis):
-        return waiting
+async def with_foreign_step(cluster: Cluster, diagnosis: Diagnosis) -> Diagnosis:
+    """Ask the platform of members that somebody else has installed for the next step."""
     from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
-    from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
+    from etcdpilot.workflows.repair.interface import Attempts
 
     try:
-        _, step = await foreign_next_step(ForeignCluster(config), diagnosis, Attempts())
+        _, step = await foreign_next_step(cluster, diagnosis, Attempts())
     except HostFailed as error:  # the findings hold without this look
         again = Remedy("No repair could be chosen. Run this again:", Command("doctor"))
         step = ManualTask(diagnosis.findings[0], again)

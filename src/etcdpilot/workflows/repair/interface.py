@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.model.advice import Advice, Word
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
@@ -36,7 +35,6 @@ from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
-    from etcdpilot.workflows.context.over_pods import FoundPods
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 MOST_COMPACTIONS = 3  # of one kind, if crashes of a member interrupt them
@@ -75,32 +73,21 @@ class RepairPlatform(Protocol):
         """Plan the repair under the lock, and take its steps. A dry run only shows the plan."""
 
 
-@dataclass(frozen=True)
-class ForeignCluster:
-    """Says how to reach a cluster without a cluster file, whose members somebody else runs."""
-
-    config: ClientConfig
-    name: str = ""
-    state: Path | None = None
-    pods: FoundPods | None = None
-    ca_key: str = ""  # a file on this machine
-    selected_by: str = ""  # the same for each call with the same options
-
-
 class RepairUser(Protocol):
     """Is the terminal or the dashboard to `repair`: it prints and asks, and decides nothing."""
 
-    def select(self, file: str | None) -> AbstractContextManager[Cluster | ForeignCluster]:
+    def select(self, file: str | None) -> AbstractContextManager[Cluster]:
         """Open the cluster that the user has selected, again for each round.
 
         After an adoption, `file` is the cluster file that it wrote.
         """
 
+    @property
+    def selected_by(self) -> str:
+        """Return a text that is the same for each command that selects the cluster in this way."""
+
     def add_hosts(self, hosts: tuple[str, ...]) -> None:
         """Select the cluster from now on as if --host had named these hosts too."""
-
-    def log_in(self, connection: ClusterConnection) -> None:
-        """Give a connection the user name and password that the user has passed."""
 
     def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
         """Fetch the snapshot that --backup names, as a local file for the time of the context."""

@@ -67,7 +67,7 @@ from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_unco
 from etcdpilot.workflows.repair.failed_probes import failed_probes
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_losses
 from etcdpilot.workflows.repair.next_step import (
     ABOUT_HISTORIES,
@@ -77,7 +77,7 @@ from etcdpilot.workflows.repair.next_step import (
     task_for,
 )
 from etcdpilot.workflows.repair.report import MadeMove
-from etcdpilot.workflows.repair.round_diagnosis import diagnose_foreign, find_own_step
+from etcdpilot.workflows.repair.round_diagnosis import find_step
 from etcdpilot.workflows.repair.space import COMMANDS as COMPACTIONS
 from etcdpilot.workflows.repair.unused_options import (
     has_rebuilt,
@@ -130,12 +130,13 @@ class RepairLoop:
             raise
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
-    def is_done_after_round(self, cluster: Cluster | ForeignCluster) -> bool:
+    def is_done_after_round(self, cluster: Cluster) -> bool:
         """Diagnose once, then act or wait. Return True if nothing is left to repair.
 
         A member that is still starting is not taken for failed.
         """
         run, is_settled = self.run, self.is_settled
+        cluster = cluster.as_found_now()
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
         self.note_result(platform, is_last=step is None)
@@ -244,22 +245,13 @@ class RepairLoop:
         with waiting_up_to(self.settled_at - time.monotonic()):
             time.sleep(self.pause)
 
-    async def look(
-        self, cluster: Cluster | ForeignCluster
-    ) -> tuple[RepairPlatform, NextStep | None]:
+    async def look(self, cluster: Cluster) -> tuple[RepairPlatform, NextStep | None]:
         """Diagnose the cluster. Return its platform, and the next step or None if it is healthy."""
         run = self.run
         if not run.dry_run and run.report.unshown is None:
             continue_killed_repair(cluster, run)
-        if not isinstance(cluster, ForeignCluster):
-            return await find_own_step(cluster, run, self.effort)
-        from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
-
         cluster = replace(cluster, ca_key=run.adoption.ca_key)
-        diagnosis = await diagnose_foreign(cluster, run, self.effort)
-        return await foreign_next_step(
-            cluster, diagnosis, run.attempts, run, is_settled=self.is_settled
-        )
+        return await find_step(cluster, run, self.effort, is_settled=self.is_settled)
 
     def take(self, step: NextStep, platform: RepairPlatform) -> None:
         """Make a repair, ask its question, or leave it to a person.
@@ -435,7 +427,7 @@ class RepairLoop:
         if not (isinstance(error, HostFailed) or "not_started" in error.facts):
             return False
         with self.run.user.select(self.run.report.cluster_file) as cluster:
-            now, _ = asyncio.run(self.look(cluster))
+            now, _ = asyncio.run(self.look(cluster.as_found_now()))
         return now.picture != before.picture  # another fault has come, and needs its own move
 
     def ask_late(self, refusal: Refused, repair: Repair, platform: RepairPlatform) -> None:
@@ -488,13 +480,14 @@ def rules_out_other_moves(error: EtcdpilotError) -> bool:
     return is_declined or is_blocked or isinstance(error, LockLost)
 
 
-def continue_killed_repair(cluster: Cluster | ForeignCluster, run: RepairRun) -> None:
+def continue_killed_repair(cluster: Cluster, run: RepairRun) -> None:
     """Add to this repair's summary what an earlier one did not live to print.
 
     That is the way back, and the losses and tasks of its restore, unless another one has followed.
     """
-    run.report.continue_earlier(selection_key(cluster))
-    if run.report.restored_id and not isinstance(cluster, ForeignCluster):
+    key = str(cluster.state.absolute()) if cluster.owns_configuration else run.user.selected_by
+    run.report.continue_earlier(key)
+    if run.report.restored_id and cluster.owns_configuration:
         from etcdpilot.workflows.backup.restore import completed_restore
 
         last = completed_restore(cluster.state)
@@ -502,21 +495,14 @@ def continue_killed_repair(cluster: Cluster | ForeignCluster, run: RepairRun) ->
             run.user.show_restored(cluster)
 
 
-def selection_key(cluster: Cluster | ForeignCluster) -> str:
-    """Return a text that is the same for each command that selects the cluster in this way."""
-    if isinstance(cluster, ForeignCluster):
-        return cluster.selected_by
-    return str(cluster.state.absolute())
-
-
-def adopted_file(cluster: Cluster | ForeignCluster, diagnosis: Diagnosis) -> Path | None:
+def adopted_file(cluster: Cluster, diagnosis: Diagnosis) -> Path | None:
     """Return the cluster file that an earlier repair has written for these members."""
     if not diagnosis.evidence.installed:
         return None
     from etcdpilot.workflows.repair.adoption import earlier_adoption
     from etcdpilot.workflows.repair.foreign.foreign_members import is_ours
 
-    are_ours = isinstance(cluster, ForeignCluster) and is_ours(cluster.config)
+    are_ours = cluster.access is not None and is_ours(cluster.config)
     return earlier_adoption(diagnosis.evidence, are_ours=are_ours)
 
 

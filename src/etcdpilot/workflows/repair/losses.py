@@ -127,7 +127,6 @@ async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterat
     reads_volumes = not (run.dry_run or picture.names(lambda member: member.may_have_data))
     if isinstance(platform, OwnMembers):
         async with platform.goal.cluster.open() as context:
-            run.user.log_in(context.connection)
             survey = await start_survey(context, platform.inputs)
             await add_diagnosed(survey, platform, context.connection)
             if needs_source:
@@ -138,10 +137,9 @@ async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterat
                 await survey.add_kept(context.state)
             yield survey
         return
-    pods, config = platform.cluster.pods, platform.cluster.config
-    sites = foreign_sites(config, pods, run.tools_image)
+    sites = foreign_sites(platform.cluster, run.tools_image)
     survey = LossSurvey(datetime.now(UTC), sites)
-    async with open_endpoints(config) as connection:
+    async with open_endpoints(platform.cluster.config) as connection:
         await add_diagnosed(survey, platform, connection)
         if needs_source:
             survey.reads_volumes = reads_volumes

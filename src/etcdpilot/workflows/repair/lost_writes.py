@@ -13,7 +13,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor import past_data
 from etcdpilot.workflows.repair.going_back import use_restore
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import RepairRun
 
 
 def losses_to_settle(diagnosis: Diagnosis, step: NextStep | None, run: RepairRun) -> list[Finding]:
@@ -35,7 +35,7 @@ def losses_to_settle(diagnosis: Diagnosis, step: NextStep | None, run: RepairRun
 def settle_losses(
     losses: list[Finding],
     evidence: ClusterEvidence,
-    cluster: Cluster | ForeignCluster,
+    cluster: Cluster,
     run: RepairRun,
 ) -> None:
     """Ask whether the cluster shall go on without lost writes, and record a "yes".
@@ -44,7 +44,7 @@ def settle_losses(
     error if the user has named a --backup and this run has changed nothing. A dry run raises
     LeftUnhealthy instead of recording.
     """
-    if run.backup and not run.report.changes and isinstance(cluster, Cluster):
+    if run.backup and not run.report.changes and cluster.owns_configuration:
         raise use_restore(run.backup, "The members work")  # whoever names it wants its keys
     for loss in losses:
         run.report.causes.setdefault((loss.rule, loss.where), loss)
@@ -87,9 +87,9 @@ def question_about(loss: Finding) -> Question:
     return Question(loss, Topic.DATA_LOSS, text, answers)
 
 
-async def accept(evidence: ClusterEvidence, cluster: Cluster | ForeignCluster) -> None:
+async def accept(evidence: ClusterEvidence, cluster: Cluster) -> None:
     """Record that the user accepts the lost writes, so that `doctor` no longer reports them."""
-    if isinstance(cluster, ForeignCluster):
+    if not cluster.owns_configuration:
         state = past_data.external_state(evidence, cluster.config)
         shells = past_data.installed_shells(evidence)
         await past_data.accept_losses(evidence, state, shells)

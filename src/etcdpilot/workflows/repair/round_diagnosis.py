@@ -13,72 +13,71 @@ from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.lost_hosts import left_out, record_returns, recorded_lost
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.cluster_context import open_access
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.doctor.past_data import note_losses
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.own.own_next_step import own_next_step, own_platform, without_ca_key
-from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
+from etcdpilot.workflows.repair.space import with_space_forecast
 
 
-async def diagnose_foreign(
-    cluster: ForeignCluster, run: RepairRun, effort: Effort | None
-) -> Diagnosis:
-    """Diagnose a cluster that somebody else runs.
-
-    If its database is full and all voters are up, also measure what a compaction would free.
-    """
-    async with open_access(cluster.config, cluster.name) as context:
-        diagnosis = await diagnose(context, Depth.HOSTS, effort=effort, is_for_repair=True)
-        if not can_be_measured(diagnosis):
-            return diagnosis
-        return await with_space_forecast(diagnosis, context.connection, run)
-
-
-async def find_own_step(
-    cluster: Cluster, run: RepairRun, effort: Effort | None
+async def find_step(
+    cluster: Cluster, run: RepairRun, effort: Effort | None, *, is_settled: bool
 ) -> tuple[RepairPlatform, NextStep | None]:
-    """Diagnose a cluster that has a cluster file, and return its platform and its next step.
+    """Diagnose the cluster, and return its platform and its next step.
 
-    An error gets the advice of `doctor`, because the state or the whole site may be lost. If the CA
-    key of an adopted cluster is missing, ask whether it is lost, and begin again.
+    If we have records of it, an error gets the advice of `doctor`, because they or the whole site
+    may be lost. If the CA key of an adopted cluster is missing, ask whether it is lost, and begin
+    again.
     """
     try:
-        return await open_and_find_step(cluster, run, effort)
+        async with cluster.open(needs_members=False) as context:
+            if cluster.owns_configuration:
+                await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
+            diagnosis = await diagnose(context, Depth.HOSTS, effort=effort, is_for_repair=True)
+            if cluster.owns_configuration:
+                return await find_own_step(cluster, context, diagnosis, run, effort)
+            diagnosis = await with_space_forecast(diagnosis, context.connection, run)
+        from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
+
+        return await foreign_next_step(cluster, diagnosis, run.attempts, run, is_settled=is_settled)
     except EtcdpilotError as error:
+        if not cluster.owns_configuration:
+            raise
         from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 
         diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
         cause = diagnosis.findings[0]
         if error.facts.get("setting") == "adopted.ca-key" and error.edits:
-            return await find_own_step(without_ca_key(cluster, cause, error, run), run, effort)
+            cluster = without_ca_key(cluster, cause, error, run)
+            return await find_step(cluster, run, effort, is_settled=is_settled)
         error.advice = Remedy(cause.remedy)
         raise
 
 
-async def open_and_find_step(
-    cluster: Cluster, run: RepairRun, effort: Effort | None
+async def find_own_step(
+    cluster: Cluster,
+    context: ClusterContext,
+    diagnosis: Diagnosis,
+    run: RepairRun,
+    effort: Effort | None,
 ) -> tuple[RepairPlatform, NextStep | None]:
-    """Connect, diagnose, and choose the next step. Note in the report what the summary needs."""
+    """Choose the next step for members that we configure. Note what the summary needs."""
     report = run.report
-    async with cluster.open() as context:
-        run.user.log_in(context.connection)
-        await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
-        diagnosis = await diagnose(context, Depth.HOSTS, effort=effort, is_for_repair=True)
-        note_losses(diagnosis.evidence, context.state)
-        async with own_platform(cluster, context, diagnosis, run, effort) as platform:
-            report.edits = (*platform.goal.left, *platform.goal.inseparable)
-            report.unfinished = list(platform.own_moves.unfinished())
-            unrecorded = set(platform.picture.names(is_gone)).difference(left_out(context))
-            report.way_to = partial(by_restore, lost=sorted(unrecorded))
+    note_losses(diagnosis.evidence, context.state)
+    async with own_platform(cluster, context, diagnosis, run, effort) as platform:
+        report.edits = (*platform.goal.left, *platform.goal.inseparable)
+        report.unfinished = list(platform.own_moves.unfinished())
+        unrecorded = set(platform.picture.names(is_gone)).difference(left_out(context))
+        report.way_to = partial(by_restore, lost=sorted(unrecorded))
+        if not run.dry_run:
+            record_returns(platform.context, "repair")
+        step = await own_next_step(platform, run)
+        if step is None:  # a change was killed in its last step
+            report.given_up += [copy for copy in context.state.read(GIVEN_UP) if copy.name]
             if not run.dry_run:
-                record_returns(platform.context, "repair")
-            step = await own_next_step(platform, run)
-            if step is None:  # a change was killed in its last step
-                report.given_up += [copy for copy in context.state.read(GIVEN_UP) if copy.name]
-                if not run.dry_run:
-                    await clear_up_after_restore(platform.context, "repair")
-            return platform, step
+                await clear_up_after_restore(platform.context, "repair")
+        return platform, step
 
 
 def is_gone(member: MemberPicture) -> bool:

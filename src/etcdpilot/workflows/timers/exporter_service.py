@@ -46,9 +46,9 @@ def exporter_address(chosen: Cluster, listen: str, *, is_wanted: bool) -> str:
     raise SpecError("No port is free for the exporter.", remedy="Name an address with --listen.")
 
 
-def reached_at(chosen: Cluster | None, given: str | None) -> str:
+def reached_at(chosen: Cluster, given: str | None) -> str:
     """Return where Prometheus finds the exporter: at the `given` address, or the installed one."""
-    own = own_job(JobKind.EXPORT, StateFolder(chosen.state)) if chosen else None
+    own = own_job(JobKind.EXPORT, StateFolder(chosen.state)) if chosen.has_file else None
     address = given or (own.listen if own else "") or EXPORTER
     url = listen_url(address)
     return f"{socket.getfqdn()}:{url.port}" if url.host in ANY_ADDRESS else address

@@ -13,12 +13,12 @@ from etcdpilot.workflows.context.cluster import Cluster
 
 
 def current_problems(
-    state: StateFolder, diagnosis: Diagnosis, described: Cluster | None = None
+    state: StateFolder, diagnosis: Diagnosis, cluster: Cluster | None = None
 ) -> ProblemList:
     """Update the recorded problems with a new diagnosis, in memory.
 
     A check that only this look has skipped opens no problem: the timer decides whether that lasts.
-    A cluster that a file has `described` can also have problems with its timer.
+    A `cluster` with a file can also have problems with its timer.
     """
     from etcdpilot.diagnosing.summary.upkeep_result import doctor_result  # `doctor` has to be quick
     from etcdpilot.workflows.upkeep.overview import with_timer_problems
@@ -29,9 +29,9 @@ def current_problems(
         record, accepted = state.read(TASKS), state.read(ACCEPTED)
     recorded = {each.key for each in record.open_problems}
     updated = record.with_result(doctor_result(diagnosis), diagnosis.evidence.now)
-    if described is not None:
+    if cluster is not None and cluster.has_file:
         with suppress(EtcdpilotError, OSError):
-            updated = with_timer_problems(updated, described, diagnosis.evidence.now)
+            updated = with_timer_problems(updated, cluster, diagnosis.evidence.now)
     skipped = {each.key for each in updated.open_problems if each.trouble.is_skipped_check}
     return ProblemList.of(updated.without_problems(skipped - recorded), accepted)
 

@@ -199,7 +199,7 @@ async def check_remotely(chosen: Cluster, protection: BackupSetup) -> None:
     """Raise what the edit would be refused for, or why the store cannot be read. Writes nothing."""
     await files_in(single_store(protection.wanted, chosen.state), f"{chosen.wanted.name}/")
     if chosen.wanted.has_hosts:
-        require_no_refusals(await preview(chosen.file, chosen.state, editing(protection, "")))
+        require_no_refusals(await preview(chosen, editing(protection, "")))
 
 
 async def protect(chosen: Cluster, protection: BackupSetup, dialog: Dialog) -> None:
@@ -213,7 +213,7 @@ async def protect(chosen: Cluster, protection: BackupSetup, dialog: Dialog) -> N
     assert signer is not None
     change = editing(protection, signer.public)
     if chosen.wanted.has_hosts:
-        await execute(chosen.file, chosen.state, change, dialog)
+        await execute(chosen, change, dialog)
         return
     assert change.edit is not None
     with locked(StateFolder(chosen.state), COMMAND, SystemClock().now()) as state:

@@ -24,7 +24,7 @@ from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import with_retired
 from etcdpilot.workflows.doctor.diagnose import diagnose
-from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
+from etcdpilot.workflows.repair.advice import with_next_step
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,
@@ -83,10 +83,7 @@ async def next_repair(cluster: MaintainedCluster) -> tuple[Diagnosis, AutomaticC
         if not diagnosis.is_bad:
             return diagnosis, None
         diagnosis = await diagnose(context, Depth.HOSTS, effort=Effort.NONE)
-        if context.access is not None:
-            diagnosis = await with_external_step(context.access, diagnosis)
-        else:
-            diagnosis = await with_next_step(applied.chosen, context, diagnosis)
+        diagnosis = await with_next_step(applied.chosen, context, diagnosis)
         move = move_of(diagnosis.next_step)
         if move is None:
             return diagnosis, None

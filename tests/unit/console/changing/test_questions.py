@@ -15,7 +15,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.console.changing.dialog import WAYS_BACK, confirm, confirm_name, print_ways_back
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 
 
 def test_an_invalid_answer_to_a_question_is_explained(
@@ -75,7 +75,7 @@ def test_a_command_that_logs_in_again_asks_for_the_password_once(monkeypatch) ->
     @click.command()
     def watch() -> None:
         monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
-        options = ExternalCluster(user="root")
+        options = ClusterOptions(user="root")
         click.echo([options.login()[1] for _ in range(2)])
 
     assert CliRunner().invoke(watch, input="one\ntwo\n").stdout.endswith("['one', 'one']\n")

@@ -25,7 +25,7 @@ from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.doctor.past_data import with_lost_mounts
-from etcdpilot.workflows.repair.advice import during_change, with_external_step
+from etcdpilot.workflows.repair.advice import during_change, with_foreign_step
 from tests.unit.diagnosing import sound_members
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
@@ -239,5 +239,5 @@ def test_a_host_that_fails_during_the_choice_of_a_repair_hides_no_finding(monkey
         "etcdpilot.workflows.repair.foreign.foreign_next_step.foreign_next_step", failing
     )
     before = diagnosis_of(cluster_evidence(dead(2)))
-    after = asyncio.run(with_external_step(None, before))
+    after = asyncio.run(with_foreign_step(None, before))
     assert after.findings == before.findings and "h2 failed" in diagnosis_text(after, details=True)

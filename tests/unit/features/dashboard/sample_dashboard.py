@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.features.dashboard.access import Logins
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.layout import MENU
@@ -52,7 +52,7 @@ def cluster(tmp_path: Path) -> WatchedCluster:
     def choose() -> Any:
         raise HostFailed("prod", "This test has no cluster.")
 
-    found = WatchedCluster("prod", choose, ExternalCluster(), Selection(), News(), name="prod")
+    found = WatchedCluster("prod", choose, ClusterOptions(), Selection(), News(), name="prod")
     found.status, found.root = status(), tmp_path / "state"
     return found
 

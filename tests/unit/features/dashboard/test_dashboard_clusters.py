@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict
@@ -34,9 +34,9 @@ def test_options_for_certificates_are_for_the_endpoints_beside_a_cluster_file(
     tmp_path: Path,
 ) -> None:
     file = written(tmp_path / "cluster.yaml", MANAGED)
-    other = ExternalCluster(("https://10.0.0.9:2379",), cacert="/tls/ca.crt")
+    other = ClusterOptions(("https://10.0.0.9:2379",), cacert="/tls/ca.crt")
     shown = list(watched((file,), None, other, News()))
-    assert [each.external for each in shown] == [ExternalCluster(), other]
+    assert [each.external for each in shown] == [ClusterOptions(), other]
 
 
 def test_commands_to_copy_name_the_state_directory(
@@ -44,9 +44,9 @@ def test_commands_to_copy_name_the_state_directory(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     written(tmp_path / "cluster.yaml", MANAGED)
-    (named,) = watched(("cluster.yaml",), "my state", ExternalCluster(), News())
+    (named,) = watched(("cluster.yaml",), "my state", ClusterOptions(), News())
     assert named.selection == Selection("cluster.yaml", "my state")
-    (found,) = watched((), "other", ExternalCluster(), News())
+    (found,) = watched((), "other", ClusterOptions(), News())
     assert found.selection == Selection(state="other")
 
 
@@ -58,7 +58,7 @@ def test_backups_of_an_external_cluster_are_in_the_store_of_its_file(tmp_path: P
         "backup": {"store": str(tmp_path / "backups")},
     }
     file = written(tmp_path / "cluster.yaml", document)
-    (cluster,) = watched((file,), None, ExternalCluster(), News())
+    (cluster,) = watched((file,), None, ClusterOptions(), News())
     cluster.chosen, cluster.root = cluster.choose(), tmp_path / "state"
     assert cluster.store().url == f"file://{tmp_path}/backups"
 
@@ -67,9 +67,7 @@ async def test_the_cluster_is_examined_again_after_its_connections_were_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """They are closed when the cluster file changes, also while the cluster is being examined."""
-    cluster = WatchedCluster(
-        "prod", lambda: ExternalCluster(), ExternalCluster(), Selection(), News()
-    )
+    cluster = WatchedCluster("prod", pytest.fail, ClusterOptions(), Selection(), News())
     first, second, examined = object(), object(), asyncio.Event()
     monkeypatch.setattr(News, "has_readers", True)
     context: Any = first
@@ -106,7 +104,7 @@ async def test_a_member_that_answers_late_once_is_not_said_to_have_failed(
         return replace(found, members=(replace(found.members[0], state=state), *found.members[1:]))
 
     monkeypatch.setattr("etcdpilot.features.dashboard.clusters.status_of_cluster", look)
-    cluster = WatchedCluster("prod", ExternalCluster, ExternalCluster(), Selection(), News())
+    cluster = WatchedCluster("prod", pytest.fail, ClusterOptions(), Selection(), News())
     found = await cluster._confirmed_look(None)
     assert found.members[0].state == shown and not waiting
 
@@ -116,13 +114,13 @@ async def test_after_an_unexpected_error_the_health_is_unknown_and_the_looks_go_
 ) -> None:
     tries = asyncio.Semaphore(0)
 
-    def choose() -> ExternalCluster:
+    def choose() -> Any:
         tries.release()
         raise OSError(24, "Too many open files")
 
     monkeypatch.setattr("etcdpilot.features.dashboard.clusters.AGAIN_SECONDS", 0)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    cluster = WatchedCluster("prod", choose, ExternalCluster(), Selection(), News())
+    cluster = WatchedCluster("prod", choose, ClusterOptions(), Selection(), News())
     cluster.status = status()
     watching = asyncio.create_task(cluster._watch())
     async with asyncio.timeout(30):

@@ -9,10 +9,11 @@ from copy import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ExternalCluster
+from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.features.dashboard import proposals
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -51,7 +52,7 @@ def cluster(tmp_path: Path) -> WatchedCluster:
         raise HostFailed("prod", "This test has no cluster.")
 
     found = WatchedCluster(
-        "prod", choose, ExternalCluster(), Selection("prod.yaml"), News(), name="prod"
+        "prod", choose, ClusterOptions(), Selection("prod.yaml"), News(), name="prod"
     )
     found.root = tmp_path / "state"
     StateFolder(found.root).store.make()
@@ -110,8 +111,8 @@ async def test_a_second_approval_leads_to_the_run_of_the_first_one(
         dialog.show_event(Started(1, STEP))
         await may_end.wait()
 
-    monkeypatch.setattr(proposals, "execute_on", carry_out)
-    monkeypatch.setattr(cluster, "choose", object)
+    monkeypatch.setattr(proposals, "execute", carry_out)
+    monkeypatch.setattr(cluster, "choose", Mock)
     record_run(cluster, "pki renew", NOW - timedelta(days=1)).end(None)
     browser = Browser(cluster, tmp_path, changes=True)
     planner = browser.dashboard.planners["prod"]

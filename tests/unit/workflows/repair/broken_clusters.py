@@ -23,7 +23,8 @@ from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.repair.interface import Attempts
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import BAD_WAL, EMPTY, seen
 
@@ -87,7 +88,7 @@ def diagnosed(evidence, *findings):
 
 
 def cluster_of(evidence, **changes):
-    return ForeignCluster(ClientConfig((), installed=evidence.installed), **changes)
+    return replace(Cluster.at(ClientConfig((), installed=evidence.installed)), **changes)
 
 
 def after(cure, *edits, name="m2"):

@@ -25,7 +25,6 @@ from etcdpilot.features.dashboard.pieces import (
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known
 from etcdpilot.releases.local_binaries import has_own_directory
-from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -37,7 +36,7 @@ if TYPE_CHECKING:
 def members_page(visit: Visit) -> Page:
     cluster = visit.cluster
     forms = NOTHING
-    if visit.changes and isinstance(chosen := cluster.chosen, Cluster):
+    if visit.changes and (chosen := cluster.chosen) and chosen.owns_configuration:
         both = add_form(cluster, chosen.wanted), upgrade_form(cluster, chosen.wanted)
         forms = tag("div", both, class_="beside")
     parts = [

@@ -38,6 +38,7 @@ from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.chart_lock import chart_locked
 from etcdpilot.workflows.repair.file_steps import Confirm
@@ -45,7 +46,7 @@ from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin, EmptyDirR
 from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers, rebuild_for_rejoin
 from etcdpilot.workflows.repair.going_back import must_go_back
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART
 from etcdpilot.workflows.repair.symptoms import cluster_symptoms
@@ -54,7 +55,7 @@ ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not
 
 
 async def chart_of(
-    cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None
+    cluster: Cluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None
 ) -> ChartMembers | None:
     """Return the `RepairPlatform` for a StatefulSet, or None if the members are not pods.
 

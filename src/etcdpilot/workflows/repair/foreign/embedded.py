@@ -33,10 +33,11 @@ from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import has_active_unit
 from etcdpilot.workflows.repair.going_back import SET_ASIDE_FOLDER, must_go_back
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
@@ -55,7 +56,7 @@ class EmbeddedMembers(ForeignMembers):
 
     def __init__(
         self,
-        cluster: ForeignCluster,
+        cluster: Cluster,
         diagnosis: Diagnosis,
         attempts: Attempts,
         run: RepairRun | None,

@@ -54,11 +54,11 @@ from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.faults import FULL, INTERRUPTED, cause_of, denials_in
-from etcdpilot.workflows.change.execute import execute_external
+from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
-from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.members.in_place import (
     change_for,
@@ -84,7 +84,7 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
 )
 from etcdpilot.workflows.repair.foreign.foreign_symptoms import foreign_symptoms, name_of
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.own_changes import disarming
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
 from etcdpilot.workflows.repair.space import ways_to_free_space
@@ -108,7 +108,7 @@ class ForeignMembers:
 
     machine = "host"
 
-    def __init__(self, cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
+    def __init__(self, cluster: Cluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
         """Sort the findings by whether edits can cure them, and collect the cluster's symptoms."""
         self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
         config, evidence = cluster.config, diagnosis.evidence
@@ -505,15 +505,14 @@ class ForeignMembers:
         if repair.means is not Means.PLAN:
             return True
         edits = self.edits_of(repair)
-        async with open_repair(repair, edits) as change:
+        async with open_repair(self.cluster, repair, edits) as change:
             plan = await self.preview(change, edits, is_trial=True)
         require_no_refusals(plan)
         return bool(plan.steps)
 
     async def preview(self, change: Change, edits: Sequence[MemberEdit], *, is_trial: bool) -> Plan:
         """Return the plan of a change without carrying it out. With `edits`, open the hosts too."""
-        config = self.cluster.config
-        opened = open_installed(config, edits) if edits else open_external(config)
+        opened = open_installed(self.cluster.config, edits) if edits else self.cluster.open()
         async with opened as context:
             return await plan_if_allowed(context, change, is_trial=is_trial)
 
@@ -535,16 +534,14 @@ class ForeignMembers:
             if isinstance(edit, BinaryEdit):
                 edit = replace(edit, folder=run.adoption.etcd_dir)
             edits.append(edit)
-        async with open_repair(repair, edits) as plain:
+        async with open_repair(self.cluster, repair, edits) as plain:
             change = run.as_repair(plain, repair)
             if run.dry_run:
                 dialog.show_plan(await self.preview(change, edits, is_trial=False))
             elif edits:
                 await correct_in_place(cluster.config, edits, dialog, change)
             else:
-                await execute_external(
-                    self.without_removed(), cluster.name, cluster.state, change, dialog
-                )
+                await execute(cluster.reached_by(self.without_removed()), change, dialog)
 
     def without_removed(self) -> ClientConfig:
         """Return the client's configuration without the endpoints of removed members.
@@ -563,7 +560,9 @@ class ForeignMembers:
         return replace(config, endpoints=endpoints or config.endpoints)
 
 
-def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncContextManager[Change]:
+def open_repair(
+    cluster: Cluster, repair: Repair, edits: Sequence[MemberEdit]
+) -> AbstractAsyncContextManager[Change]:
     """Provide the `Change` of a repair without a cluster file.
 
     For the cure DISARM, it clears the alarm. Otherwise it is that of the repair's command, and
@@ -572,7 +571,7 @@ def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncCon
     if repair.move.cure is Cure.DISARM:
         return nullcontext(disarming())
     if repair.command:
-        return open_change(repair.command, None)
+        return open_change(repair.command, cluster)
     return nullcontext(change_for(edits))
 
 

@@ -21,6 +21,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import History, sides_of
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.planning.repair.faults import FULL, INTERRUPTED
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
 from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
@@ -29,7 +30,7 @@ from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, blocking_disk_fault, next_step
 
@@ -38,7 +39,7 @@ VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}
 
 
 async def foreign_next_step(
-    cluster: ForeignCluster,
+    cluster: Cluster,
     diagnosis: Diagnosis,
     attempts: Attempts,
     run: RepairRun | None = None,

@@ -7,13 +7,13 @@ from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.diagnosis import Depth
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
-from etcdpilot.workflows.context.cluster_context import open_access
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.interface import RepairRun
 
 
-async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> bool:
+async def replace_pod(cluster: Cluster, name: str, run: RepairRun) -> bool:
     """Let this member of a StatefulSet rejoin with empty data, unless it is a working voter.
 
     The request gives up the member's data, but chooses between no histories. Return False if it has
@@ -21,7 +21,7 @@ async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> boo
     if a rejoin is not safe now.
     """
     assert cluster.pods is not None
-    async with open_access(cluster.config, cluster.name) as context:
+    async with cluster.open(needs_members=False) as context:
         diagnosis = await diagnose(context, Depth.HOSTS)
     pods = {adviser.pod.member: adviser for adviser in advisers_of(diagnosis.evidence)}
     if name not in pods or pods[name].pod.condition not in HAS_VOLUME:

@@ -23,7 +23,7 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_place
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
-from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
+from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -129,7 +129,7 @@ class VolumeMembers(ForeignMembers, ABC):
         That is never `without`, and one that is about to stop only if there is no other. Its copy
         is noted in `serving`. Raise StalePlanError if this cluster has no such member any more.
         """
-        async with open_external(self.cluster.config) as context:
+        async with self.cluster.open() as context:
             connection = context.connection
             copies = answering_copies(self.diagnosis.evidence)
             for copy in sorted(copies, key=lambda each: each.name in self.about_to_stop):

@@ -280,8 +280,8 @@ class OwnMembers:
             change = run.as_repair(self.limited(change, repair), repair)
             change = replace(change, lost_hosts=self.declared_lost(repair, run))
             if run.dry_run:
-                return dialog.show_plan(await preview(cluster.file, cluster.state, change))
-            await execute(cluster.file, cluster.state, change, dialog)
+                return dialog.show_plan(await preview(cluster, change))
+            await execute(cluster, change, dialog)
         if dialog.unhealthy and dialog.unhealthy.edits:
             raise dialog.unhealthy
         if command.verb in RESTORES:

@@ -82,7 +82,6 @@ async def own_platform(
             context = await stack.enter_async_context(goal.cluster.open())
             context.waived |= {REVERT}  # the first diagnosis has checked the user's file
             if run is not None:
-                run.user.log_in(context.connection)
                 await context.hosts.watch_lost({*run.lost, *recorded_lost(context)})
             diagnosis = await diagnose(
                 context, Depth.HOSTS, effort=effort, is_for_repair=run is not None

@@ -16,7 +16,7 @@ from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.units import plural
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.state.directory import LockedState
-from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
@@ -39,7 +39,7 @@ async def export_v2_keys(
         return
     best = next(name for name in choice.new.peer_urls if name in answering)
     with suppress(ClusterFailed):
-        async with open_external(site.config) as context:
+        async with Cluster.at(site.config).open() as context:
             export = await export_v2(context.connection, context.wanted, context.hosts, best)
         if export.copy and export.copy.keys:
             file = state.root / f"v2-keys-{new_stamp()}.jsonl"

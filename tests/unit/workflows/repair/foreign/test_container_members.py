@@ -16,6 +16,7 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.planning.repair.classifier import with_wishes
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign import foreign_members, volume_members
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.interface import Attempts
@@ -249,7 +250,7 @@ async def test_a_cluster_that_has_recovered_is_not_rebuilt(monkeypatch, before, 
 )
 async def test_a_rejoin_goes_through_a_member_of_the_quorum(monkeypatch, first, leaving, helper):
     context = MagicMock(**{"identity.cluster_id": "c1"})
-    monkeypatch.setattr(volume_members, "open_external", lambda _: nullcontext(context))
+    monkeypatch.setattr(Cluster, "open", lambda _: nullcontext(context))
     platform = await containers(cluster_evidence(first))
     async with platform.open_quorum(leaving):
         assert platform.serving.name == helper

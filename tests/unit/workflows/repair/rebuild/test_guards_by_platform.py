@@ -27,6 +27,7 @@ from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.workflows.backup import member_salvage
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.rebuild import clients, procedure, site
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
@@ -151,7 +152,7 @@ async def v2_keys(broken):
     answers(broken, 1)
     export = Mock(content=b"v2", **{"copy.keys": 1})
     broken.monkeypatch.setattr(member_salvage, "v2_keys_of_copy", Mock(return_value=1))
-    broken.monkeypatch.setattr(clients, "open_external", lambda _: nullcontext(Mock()))
+    broken.monkeypatch.setattr(Cluster, "open", lambda _: nullcontext(Mock()))
     broken.monkeypatch.setattr(clients, "export_v2", AsyncMock(return_value=export))
     await broken.rebuild(ALL_OPTIONS)
     (file,) = broken.folder.rglob("v2-keys-*")
