@@ -139,7 +139,7 @@ def lacks_state(wanted: ClusterSpec, root: Path) -> bool:
 def require_records(chosen: Cluster, impossible: str) -> None:
     """Raise SpecError if this machine has not built the cluster. `impossible` says what cannot be
     done without the records of it."""
-    if lacks_state(chosen.wanted, chosen.state):
+    if chosen.owns_configuration and lacks_state(chosen.wanted, chosen.state):
         if operation := StateFolder(chosen.state).read(IMPORTING):
             why = f"The {operation.kind.value} is not finished."
             raise SpecError(impossible, why=why, remedy=Remedy("Finish it:", operation.command))

@@ -1,5 +1,7 @@
 """Clusters that somebody else runs: they are reached by their endpoints alone."""
 
+__lazy_modules__ = ["etcdpilot.observing.members.external"]
+
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from copy import replace
