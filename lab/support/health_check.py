@@ -17,10 +17,13 @@ from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, shared
 from etcdpilot.diagnosing.client_side.client_access import blocked_client_ports
 from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.progress import route_listener
-from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.change.answers import status_of_cluster
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.doctor import firewalls
+from etcdpilot.workflows.doctor.diagnose import diagnose
 
 
 async def out_of_reach(context) -> set[str]:
@@ -36,7 +39,8 @@ async def faults_of(chosen) -> list[str]:
         async with open_members(config) as (_, connection):
             health = await prove(connection, nonce=secrets.token_hex(8))
         if any(each.machine.login for each in config.installed):
-            ports = await firewalls.try_configured_ports(config.installed)
+            async with Cluster.at(config).open(needs_members=False) as context:
+                ports = (await diagnose(context, Depth.GLANCE)).evidence.client_ports
     else:
         async with opened(chosen, as_it_serves=True) as context:
             former = context.wanted.former_names

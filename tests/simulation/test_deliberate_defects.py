@@ -14,7 +14,7 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
 from etcdpilot.planning.commands import revoke
 from etcdpilot.state import paused
-from etcdpilot.workflows.change import status
+from etcdpilot.workflows.change import answers
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.replacements import replace_everywhere
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink
@@ -32,9 +32,9 @@ async def nothing(*_, **__):
     pass
 
 
-def status_with_a_note(context, real=status.status_of_cluster, **more):
+def status_with_a_note(context, real=answers.brief_answers):
     (context.state.root / "looked").write_text("")
-    return real(context, **more)
+    return real(context)
 
 
 def with_an_unknown_option(advice, selection, **more):
@@ -86,7 +86,7 @@ DEFECTS = {
         Variant(consumers=True),
     ),
     "status writes": Defect(
-        [(status.status_of_cluster, status_with_a_note)],
+        [(answers.brief_answers, status_with_a_note)],
         [Action("status")],
         "only looks, and has changed",
     ),

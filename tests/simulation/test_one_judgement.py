@@ -13,7 +13,7 @@ from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.overview import findings_view
-from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.change.answers import status_of_cluster
 from lab.generators.simulate import advice, company
 from lab.generators.simulate.actions import fault, lose_state
 from lab.generators.simulate.terminal import KILLED, Command

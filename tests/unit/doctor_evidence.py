@@ -187,5 +187,6 @@ NOTHING_TO_DO = Plan("c1", Membership(), ())
 
 
 def desired(plan: Mapping[str, Any] | None = None, **changes: Any) -> dict[str, Any]:
+    records = {name: changes.pop(name, None) for name in ("backups", "outdated")}
     made = DesiredState(replace(NOTHING_TO_DO, **(plan or {})), **changes)
-    return {"managed": True, "desired": made}
+    return {"managed": True, "desired": made, **records}

@@ -19,8 +19,10 @@ from etcdpilot.etcd.transport.channels import Tls
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose
 from lab.generators.doctor import fault_causes as by
 from lab.generators.doctor.fault_causes import MIB, PASSWORD, Break
 from lab.support.local.raw_etcd import Binaries, Pki, RawCluster
@@ -74,7 +76,8 @@ async def diagnosed(
             cluster.pki.authority, certificate.read_bytes(), key.read_bytes()
         )
     config = ClientConfig(tuple(endpoints), credentials, user or None, PASSWORD if user else "")
-    return await diagnose_external_cluster(config)
+    async with Cluster.at(config).open(needs_members=False) as context:
+        return await diagnose(context, Depth.HOSTS)
 
 
 @asynccontextmanager

@@ -50,7 +50,7 @@ def status(call: Invocation) -> None:
 
 
 def say_what_to_do(found: Status, chosen: Cluster) -> None:
-    from etcdpilot.workflows.change.status import unfinished_work
+    from etcdpilot.workflows.doctor.records import rotation_to_finish
 
     reminders: Advice = looks.reminders_text(found)
     if is_without_state(found, chosen):
@@ -61,10 +61,8 @@ def say_what_to_do(found: Status, chosen: Cluster) -> None:
         reminders = "" if is_next_step else missing_state_text(chosen)
     for text in filter(None, (looks.findings_text(found), reminders)):
         say(text)
-    if chosen.owns_configuration:
-        work = unfinished_work(chosen.state)
-        if work.rotation is not None and not (work.destruction or work.restore):
-            say("! " + work.rotation.reminder)
+    if chosen.owns_configuration and (rotation := rotation_to_finish(chosen.state)):
+        say("! " + rotation.reminder)
 
 
 def is_without_state(found: Status, chosen: Cluster) -> bool:

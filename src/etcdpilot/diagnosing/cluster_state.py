@@ -34,6 +34,7 @@ from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
@@ -101,7 +102,8 @@ def signs_of_silence(member: MemberEvidence, evidence: ClusterEvidence) -> Signs
     )
     if examination and examination.location.log.unit and evidence.manager.owns_members:
         has_had_leader = False  # the journal of k3s has the lines of a temporary etcd too
-    lacks_witness = any(voter.signs.proves_quorum for voter in voters) and not metrics_of(evidence)
+    has_witness = signs.is_connected is not None or metrics_of(evidence)
+    lacks_witness = any(voter.signs.proves_quorum for voter in voters) and not has_witness
     if len(voters) == 1 or has_had_leader or lacks_witness:
         return replace(signs, may_await_leader=False)
     return signs
@@ -224,6 +226,23 @@ def quorum_of(evidence: ClusterEvidence) -> Quorum:
     )
 
 
+def hanging_minority(evidence: ClusterEvidence) -> tuple[str, ...]:
+    """Name the voters beside a quorum that hang, or whose hosts are silent.
+
+    One that answers at its peer port, and takes no part, has a fault that can be found.
+    """
+    if not quorum_of(evidence).holds:
+        return ()
+    names = []
+    for member in members_of(evidence):
+        state, signs = standing(member, evidence), member.signs
+        is_silent = state is Standing.SILENT and signs.peer_port is not Port.RESPONDS
+        times_out = signs.client_port in (Port.HANGS, Port.NO_CONNECTION)
+        if member.is_voter and times_out and (is_silent or state is Standing.HIDDEN):
+            names.append(member.name)
+    return tuple(names)
+
+
 def membership_of(evidence: ClusterEvidence) -> Membership:
     """Return the voters as the membership that plans use: VOTING if they work, and else DOWN."""
     voters = standings_of_voters(evidence)
@@ -274,6 +293,10 @@ def statuses_of(evidence: ClusterEvidence) -> dict[str, MemberStatus]:
 def metrics_of(evidence: ClusterEvidence) -> dict[str, MemberMetrics]:
     """Return the metrics of each member that gave them, by name."""
     return known_values((member.name, member.metrics) for member in evidence.members)
+
+
+def nothing_listens(evidence: ClusterEvidence) -> bool:
+    return all(member.no_answer is NoAnswer.SILENT for member in evidence.members)
 
 
 def is_one_cluster(evidence: ClusterEvidence) -> bool:

@@ -12,7 +12,6 @@ from etcdpilot.diagnosing.cluster_state import (
     shared_places,
     standing,
 )
-from etcdpilot.diagnosing.database import backup_stream
 from etcdpilot.diagnosing.members.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.code_names import (
@@ -30,16 +29,14 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.facts import DRIFT, NOT_CREATED, Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.open_watches import OPEN_WATCHES_CODE, how_to_end
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.model.units import plural, roughly, time_text
+from etcdpilot.model.units import time_text
 
 # Promises that a plan breaks only because something else is wrong.
 FOLLOWING = (
@@ -245,11 +242,6 @@ def has_expired(evidence: ClusterEvidence) -> bool:
     return any(each.severity is Severity.CRITICAL for each in expiries)
 
 
-def snapshots_without_login(evidence: ClusterEvidence) -> Iterator[Finding]:
-    if evidence.desired and (missing := evidence.desired.missing_snapshots):
-        yield Finding.warning("BAK-003", CLUSTER, missing.what, "", Remedy(missing.command))
-
-
 def shared_zone(evidence: ClusterEvidence) -> Iterator[Finding]:
     zones = evidence.desired.zones if evidence.desired else ()
     return shared_places(evidence, zones, "zone", "{members} are in one zone ({place}).")
@@ -266,111 +258,6 @@ def weak_hardware(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
-LONGEST_COPY = timedelta(hours=6)  # after that, systemd has ended the timer's run
-
-
-def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
-    found = evidence.desired.backups if evidence.desired else None
-    if found is None:
-        return
-    save = "Take one now: " + Command("backup save")
-    if found.overdue and found.age is None:
-        why = "Unless another machine has saved one, the data cannot be restored."
-        if evidence.snapshots and evidence.snapshots.best:
-            why = "Unless another machine has saved one, no copy is off the members' hosts."
-        yield Finding.warning("BAK-001", CLUSTER, "No verified backup is known yet.", why, save)
-    elif found.overdue and found.age is not None:
-        age = roughly(found.age)
-        every = exactly(found.wanted_every or found.age).removeprefix("1 ")
-        what = (
-            f"The newest verified backup is {age} old. The cluster file asks for one every {every}."
-        )
-        why = "What was written after it cannot be restored."
-        if evidence.snapshots and evidence.snapshots.best:
-            why = "No copy of what was written after it is off the members' hosts."
-        collect = "Fetch and verify the backups that the members took: " + Command("backup collect")
-        yield Finding.error("BAK-001", CLUSTER, what, why, collect if found.on_members else save)
-    elif found.predates_restore and found.wanted_every is not None:
-        what = "There is no backup since the cluster was restored."
-        why = "The newest one may have changes that the restore has undone."
-        yield Finding.warning("BAK-001", CLUSTER, what, why, save)
-    for missing in found.missing_schedules:
-        remedy = "Install it: " + missing.command
-        yield Finding.warning("BAK-003", CLUSTER, missing.what, "", remedy)
-
-
-def encryption_advice(wanted: ClusterSpec | None) -> Remedy:
-    """Advise `upkeep install`, unless the operator takes the backups or a key is chosen already."""
-    backup = wanted.backup if wanted and not wanted.is_from_resource else None
-    if backup and backup.store and not backup.recovery_key:
-        return Remedy(
-            "Encrypt them for a new key that this writes to FILE:",
-            Command("upkeep install --recovery-key FILE"),
-        )
-    return Remedy(
-        "Write a public key into `backup.encrypt-to` in the cluster file. To make one: "
-        + Command("state new-key FILE")
-    )
-
-
-def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
-    found = evidence.desired.backups if evidence.desired else None
-    if found is None:
-        return
-    for url in found.missing_stores:
-        what, why = f"The backup store {url} is missing.", "No backup is saved or read there."
-        yield Finding.warning("BAK-019", CLUSTER, what, why, MISSING_STORE_ADVICE)
-    if found.may_be_fork:
-        what = "This cluster was restored without its old members, which may still run."
-        why = "Backups from before the restore do not expire, and a restore without the state asks which cluster you mean."
-        yield Finding("BAK-020", Severity.INFO, CLUSTER, what, why, FORK_ADVICE)
-    if found.damage:
-        what = "Backups or recorded changes are damaged or missing in a store."
-        why = "\n".join(f"{where}: {fault}" for where, fault in found.damage[-5:])
-        yield Finding.warning("BAK-011", CLUSTER, what, why, repair_advice())
-    copy = found.copy
-    if copy is not None and copy.behind_since is not None:
-        lag = max(evidence.now - copy.behind_since, timedelta(0))
-        if copy.problem or lag > LONGEST_COPY:
-            yield Finding(
-                "BAK-007",
-                Severity.ERROR if lag > 2 * (found.wanted_every or lag) else Severity.WARNING,
-                CLUSTER,
-                f"The second store, {copy.store}, has lagged behind since {time_text(copy.behind_since)}.",
-                copy.problem or "The last copy was interrupted.",
-                "Take a backup, which also copies those that were missed: "
-                + Command("backup save"),
-            )
-    for url in found.unencrypted:
-        yield Finding.warning(
-            "BAK-008",
-            CLUSTER,
-            f"The backups in {url} are not encrypted.",
-            "Whoever can read them there has all keys and values, also the secrets of Kubernetes.",
-            encryption_advice(evidence.wanted),
-        )
-    if found.signers:
-        yield Finding.warning(
-            "BAK-009",
-            CLUSTER,
-            "The key that signs the backups is not in the cluster file.",
-            "If this machine is lost, no other can tell them from forged ones.",
-            Remedy(
-                f"Add this below `backup`: signed-by: [{', '.join(found.signers)}]",
-                "If an earlier key was exposed, leave it out, and run:"
-                if found.signers[1:]
-                else "",
-                *(Command("backup sign {}", each) for each in found.signers[:-1]),
-            ),
-        )
-
-
-def exactly(time: timedelta) -> str:
-    """`6 hours`, or `90 minutes`."""
-    minutes = round(time.total_seconds()) // 60
-    return plural(minutes, "minute") if minutes % 60 else plural(minutes // 60, "hour")
-
-
 BEFORE_THE_FIRST_START = (not_built, refused, weak_hardware)
 RULES = (
     unusable_state,
@@ -381,10 +268,5 @@ RULES = (
     new_cas_without_backup,
     consumers_left,
     watches_without_access,
-    backups,
-    backup_stores,
-    snapshots_without_login,
-    *backup_stream.RULES,
-    shared_zone,
-    weak_hardware,
 )
+OF_MACHINES = (shared_zone, weak_hardware)

@@ -1,5 +1,18 @@
 """Runs all rules over the evidence, and puts their findings in order."""
 
+# `status` has to be quick, and most rules have nothing to read in its evidence.
+__lazy_modules__ = [
+    "etcdpilot.diagnosing",
+    "etcdpilot.diagnosing.client_side",
+    "etcdpilot.diagnosing.database",
+    "etcdpilot.diagnosing.database.past_data",
+    "etcdpilot.diagnosing.members",
+    "etcdpilot.diagnosing.members.log_events",
+    "etcdpilot.diagnosing.pods",
+    "etcdpilot.diagnosing.pods.pod_rules",
+    "etcdpilot.diagnosing.summary.gaps",
+]
+
 from collections.abc import Callable, Iterable, Iterator
 from copy import replace
 
@@ -12,8 +25,13 @@ from etcdpilot.diagnosing.causes import (
     without_accusing_others,
 )
 from etcdpilot.diagnosing.client_side import access, client_paths, clients, consumers
-from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with_workable_advice
-from etcdpilot.diagnosing.database import contents, data, member_snapshots, returned
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    has_steps_to_judge,
+    quorum_of,
+    with_workable_advice,
+)
+from etcdpilot.diagnosing.database import backups, contents, data, member_snapshots, returned
 from etcdpilot.diagnosing.database.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.database.past_data import with_lost_writes
 from etcdpilot.diagnosing.members import (
@@ -30,6 +48,7 @@ from etcdpilot.diagnosing.members import (
 from etcdpilot.diagnosing.members.log_events import with_log_events
 from etcdpilot.diagnosing.pods import drift
 from etcdpilot.diagnosing.pods.pod_rules import with_pod_findings
+from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.model.code_names import (
     FORCE_NEW_CLUSTER,
     MEMBER_DOWN,
@@ -39,42 +58,77 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.generations import Outdatedness
 
 Rule = Callable[[ClusterEvidence], Iterator[Finding]]
+BEYOND_A_GLANCE = "the hosts, logs, metrics, options and data of the members: `doctor` reads them"
 
 
-# Of two findings of the same severity, the one whose rule comes first is shown first: causes before
-# their consequences.
-RULES: tuple[Rule, ...] = (
-    desired.unfinished_restore,
-    *returned.RULES,
-    clients.too_many_connections,
-    *identity.RULES,
-    drift.edited_objects,
-    *desired.RULES,
-    *member_snapshots.RULES,
-    *options.RULES,
-    *hosts.RULES,
-    *data.RULES,
-    *peer_urls.RULES,
-    *membership.RULES,
-    *peers.RULES,
-    *peer_calls.RULES,
-    *client_paths.RULES,
-    *contents.RULES,
-    *clients.RULES,
-    *consumers.RULES,
-    *speed.RULES,
-    *versions.RULES,
-    *access.RULES,
-    identity.without_proof,
-)
+def rules_for(evidence: ClusterEvidence) -> list[Rule]:
+    """Return all rules, except those that read only what this evidence does not have.
+
+    Of two findings of the same severity, the one whose rule comes first is shown first: causes
+    before their consequences.
+    """
+    if has_only_answers(evidence):
+        has_failed_call = any(not call.holds for call in evidence.leader_calls)
+        return [
+            *returned.RULES,
+            *identity.RULES,
+            *backups.RULES,
+            *data.RULES,
+            *membership.RULES,
+            *(peer_calls.RULES if has_failed_call else ()),
+            *versions.RULES,
+            identity.without_proof,
+        ]
+    return all_rules()
 
 
-def run_rules(rules: tuple[Rule, ...], evidence: ClusterEvidence) -> list[Finding]:
+def all_rules() -> list[Rule]:
+    return [
+        desired.unfinished_restore,
+        *returned.RULES,
+        clients.too_many_connections,
+        *identity.RULES,
+        drift.edited_objects,
+        *desired.RULES,
+        *backups.RULES,
+        *desired.OF_MACHINES,
+        *member_snapshots.RULES,
+        *options.RULES,
+        *hosts.RULES,
+        *data.RULES,
+        *peer_urls.RULES,
+        *membership.RULES,
+        *peers.RULES,
+        *peer_calls.RULES,
+        *client_paths.RULES,
+        *contents.RULES,
+        *clients.RULES,
+        *consumers.RULES,
+        *speed.RULES,
+        *versions.RULES,
+        *access.RULES,
+        identity.without_proof,
+    ]
+
+
+def has_only_answers(evidence: ClusterEvidence) -> bool:
+    """Tell whether no page, option or host was read. The rules about those need not be loaded."""
+    return evidence.depth.is_brief and not evidence.installed
+
+
+def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
+    """Judge the evidence: count the quorum, run the rules, and list what was not checked."""
+    unchecked = (*evidence.doubts, BEYOND_A_GLANCE) if evidence.depth.is_brief else gaps(evidence)
+    return Diagnosis(evidence, quorum_of(evidence), diagnose(evidence), tuple(unchecked))
+
+
+def run_rules(rules: Iterable[Rule], evidence: ClusterEvidence) -> list[Finding]:
     """Return the findings of these rules, in the order of the rules."""
     findings: list[Finding] = []
     for rule in rules:
@@ -89,11 +143,12 @@ def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tu
     records. If these mislead, only the findings that are certain in spite of them follow.
     """
     first = Finding.error("TOOL-005", CLUSTER, outdated.what, outdated.why, outdated.remedy)
+    evidence = replace(evidence, desired=None, backups=None, outdated=None)
     if not outdated.misleads:
-        return (first, *diagnose(replace(evidence, desired=None)))
+        return (first, *diagnose(evidence))
     from etcdpilot.diagnosing.outdated_machine import certain_findings
 
-    findings = certain_findings(replace(evidence, desired=None), first, outdated)
+    findings = certain_findings(evidence, first, outdated)
     return (first, *by_severity(findings))
 
 
@@ -150,15 +205,17 @@ def with_faults_of_working_members(
 
 def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     """Return a finding for everything that the evidence shows to be wrong, the worst first."""
-    if evidence.desired and evidence.desired.outdated:
-        return on_outdated_machine(evidence, evidence.desired.outdated)
+    if evidence.outdated:
+        return on_outdated_machine(evidence, evidence.outdated)
     findings = first_findings(evidence)
     findings = with_explanations(findings, evidence)
     findings = with_stops_and_access(findings, evidence)
     findings = with_list_faults(findings, evidence)
     findings = without_certificates_of_down_members(findings)
     findings = with_fitted_advice(findings, evidence)
-    return tuple(by_severity(with_lost_writes(findings, evidence)))
+    if evidence.past:
+        findings = with_lost_writes(findings, evidence)
+    return tuple(by_severity(findings))
 
 
 def first_findings(evidence: ClusterEvidence) -> list[Finding]:
@@ -171,7 +228,7 @@ def first_findings(evidence: ClusterEvidence) -> list[Finding]:
         return run_rules((desired.unfinished_restore,), evidence)
     if state and not state.exists:
         return run_rules(desired.BEFORE_THE_FIRST_START, evidence)
-    findings = with_certificates(evidence.findings, run_rules(RULES, evidence))
+    findings = with_certificates(evidence.findings, run_rules(rules_for(evidence), evidence))
     return with_causes_first(findings, evidence)
 
 
@@ -182,7 +239,8 @@ def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> lis
         from etcdpilot.diagnosing.managers.embedded import with_embedded_outages
 
         findings = with_embedded_outages(with_failed_starts(findings, evidence), evidence)
-    findings = with_pod_findings(findings, evidence)
+    if evidence.pods:
+        findings = with_pod_findings(findings, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         findings = with_histories(findings, evidence)
     findings = with_other_ca_first(list(without_accusing_others(findings, evidence)))
@@ -191,6 +249,8 @@ def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> lis
     findings.sort(key=lambda finding: finding.rule != FORCE_NEW_CLUSTER)
     findings = with_causes_on_hosts(findings, evidence)
     findings = list(without_choosing_starts(findings, evidence))
+    if has_only_answers(evidence):
+        return findings
     return peer_urls.with_moved_members(findings, evidence)
 
 

@@ -69,7 +69,7 @@ class ClientConfig:
     installed: tuple[InstalledMember, ...] = ()
     unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
     lookalikes: tuple[MemberBlock, ...] = ()  # on those that have no member
-    pods: Callable[[Awaitable[bool]], Awaitable[PodsEvidence]] | None = None  # of --pods
+    pods: Callable[[bool], Awaitable[PodsEvidence]] | None = None  # of --pods
     names: tuple[str, ...] = ()  # of the members at the endpoints, if they are known
     state: Path | None = None  # the state directory, if it has a cluster file
 

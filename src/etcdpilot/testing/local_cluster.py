@@ -189,7 +189,7 @@ class LocalCluster:
         self._reset_to(Content())
 
     def status(self) -> Status:
-        from etcdpilot.workflows.change.status import status_of_cluster
+        from etcdpilot.workflows.change.answers import status_of_cluster
         from etcdpilot.workflows.context import cluster_context
 
         async def ask() -> Status:

@@ -14,11 +14,11 @@ from etcdpilot.etcd.api.txn import Put
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.selection import Selection
 from etcdpilot.observing.keys.contents import all_pages
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.local.raw_etcd import RawCluster, usual_binaries
 from lab.support.waits import until
 from tests.local.advice import in_shell
+from tests.support.diagnoses import diagnose_endpoints
 from tests.unit.libs.stored_objects import pod
 
 pytestmark = pytest.mark.local
@@ -68,7 +68,7 @@ async def test_leaked_watchers_are_counted_and_end_with_their_client(etcd, folde
     _, url = etcd
 
     async def leaks():
-        diagnosis = await diagnose_external_cluster(ClientConfig((url,)))
+        diagnosis = await diagnose_endpoints(ClientConfig((url,)))
         return [each for each in diagnosis.findings if each.rule == "CONS-007"]
 
     async with watchers(url, 500):

@@ -29,7 +29,6 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import GatewayState
 from etcdpilot.observing.installed import consumers
 from etcdpilot.observing.members.client_paths import http_apis
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from lab.generators.doctor.fault_causes import PASSWORD, with_users
 from lab.generators.doctor.real_faults import client_of, diagnosed, settled
 from lab.support.etcd_versions import every_line
@@ -37,6 +36,7 @@ from lab.support.local.changing import Cluster
 from lab.support.local.commands import Folder
 from lab.support.local.raw_etcd import Binaries, Pki, RawCluster, binaries_of, free_ports
 from lab.support.paths import cache_folder
+from tests.support.diagnoses import diagnose_endpoints
 
 pytestmark = [pytest.mark.no_rotation, pytest.mark.local]
 
@@ -171,7 +171,7 @@ async def test_a_gateway_that_its_own_member_refuses_is_named(tmp_path):
                 cluster.endpoints, tls=Tls(ca=own.ca, cert=own.certificate, key=own.key)
             ) as client:
                 await settled(client)
-            return finding(await diagnose_external_cluster(config), "CONS-004")
+            return finding(await diagnose_endpoints(config), "CONS-004")
 
         async with client_of(cluster) as client:
             await client.kv.put("/apisix/routes/", "init_dir")

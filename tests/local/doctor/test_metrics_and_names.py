@@ -17,12 +17,12 @@ from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.observing.installed.consumers import API_SERVER
 from etcdpilot.observing.probes.metrics import WANTED
 from etcdpilot.workflows.doctor import external
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.extent import only_long
 from lab.support.local.changing import Cluster
 from lab.support.local.raw_etcd import RawCluster, free_ports, usual_binaries
 from lab.support.waits import until
+from tests.support.diagnoses import diagnose_endpoints
 
 pytestmark = pytest.mark.local
 
@@ -32,7 +32,7 @@ def single(path, *flags, binary=None):
 
 
 async def findings(url, rule):
-    diagnosis = await diagnose_external_cluster(ClientConfig((url,)))
+    diagnosis = await diagnose_endpoints(ClientConfig((url,)))
     return [each for each in diagnosis.findings if each.rule == rule]
 
 

@@ -9,7 +9,7 @@ OF_STATUS = (
     "cli.status",
     "workflows.context.cluster_file",
     "workflows.context.cluster_context",
-    "workflows.change.status",
+    "workflows.change.answers",
 )
 NOT_NEEDED = {
     "shutil",

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from etcdpilot import diagnosing
-from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
 from etcdpilot.diagnosing.summary.gaps import gaps
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
@@ -61,12 +61,9 @@ from etcdpilot.observing.members.evidence import matched_with_entries
 from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.rendering.guard import GUARD
-from etcdpilot.workflows.doctor.diagnose import (
-    ask_members,
-    diagnosis_of,
-    recent_evidence,
-    with_cause,
-)
+from etcdpilot.workflows.doctor.look import recent_evidence
+from etcdpilot.workflows.doctor.own_hosts import with_cause
+from etcdpilot.workflows.doctor.patient_answers import ask_members
 from tests.unit.clusters import cluster
 from tests.unit.diagnosing.failed_probes import invented_causes
 from tests.unit.doctor_evidence import (
@@ -1010,7 +1007,7 @@ async def test_different_revisions_are_reported_only_after_a_second_look(
     async def look(*_: Any, **__: Any) -> ClusterEvidence:
         return looks.pop(0)
 
-    monkeypatch.setattr("etcdpilot.workflows.doctor.diagnose.look_at_members", look)
+    monkeypatch.setattr("etcdpilot.workflows.doctor.patient_answers.look_at_members", look)
     connection = ClusterConnection({}, None)
     assert diagnose(await ask_members(connection)) == ()
     assert [each.rule for each in diagnose(await ask_members(connection))] == ["DATA-003"]

@@ -17,6 +17,7 @@ from prometheus_client import generate_latest
 
 from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.database.forecast import forecast_from
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
@@ -48,7 +49,6 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.support.grafana_schema import schema_problems
 from tests.unit.clusters import cluster, member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, desired

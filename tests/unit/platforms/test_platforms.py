@@ -21,7 +21,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.platforms.registry import platform_of
-from etcdpilot.workflows.doctor.diagnose import with_log
+from etcdpilot.workflows.doctor.own_hosts import with_log
 from tests.support.doubles.scenario import Scenario
 from tests.unit import doctor_evidence
 from tests.unit.clusters import SERVICE, cluster, member

@@ -37,6 +37,8 @@ def test_all_released_commits_are_recorded():
 REMOVED = {
     "command etcdpilot backup schedule has lost --cron",
     "command etcdpilot health is missing",
+    "python Status has lost .inquiry",
+    "python Status has lost .observed",
 }
 
 

@@ -35,7 +35,6 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members.status import status_of
 from etcdpilot.planning.checks.ownership import is_a_strangers
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
@@ -55,6 +54,7 @@ from etcdpilot.workflows.members.upgrade import upgrade_to
 from etcdpilot.workflows.pki import ca_rotation
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from etcdpilot.workflows.plan_files import make_plan
+from tests.support.diagnoses import status_from
 from tests.support.states import writing
 from tests.unit.clusters import planning_input
 from tests.unit.workflows.sample_changes import (
@@ -179,7 +179,7 @@ async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
     )
 
     async def status(site: ClusterContext) -> Status:
-        found = status_of(roster, observed, None, {}, RecordedState("", "", ()))
+        found = status_from(site.wanted, observed, RecordedState("", "", ()))
         rows = (replace(x, state="voting") if x.name == "a" else x for x in found.members)
         return replace(found, members=tuple(rows))
 

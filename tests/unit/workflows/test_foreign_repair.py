@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.errors import LockLost
@@ -16,7 +17,6 @@ from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.locks import LOOK_FIRST
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.foreign.foreign_certificates import unusable_leaves
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step

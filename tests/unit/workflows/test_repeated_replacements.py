@@ -10,7 +10,6 @@ import pytest
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
-from etcdpilot.observing.members.status import status_of
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
@@ -21,6 +20,7 @@ from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of, former_machines, left_machines
 from etcdpilot.workflows.members import membership
+from tests.support.diagnoses import status_from
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.states import writing
 
@@ -49,7 +49,7 @@ class Replacement:
 
     async def status(self, context: ClusterContext) -> Status:
         site = self.site
-        return status_of(context.wanted.roster, site.etcd_observation(), None, {}, site.recorded)
+        return status_from(context.wanted, site.etcd_observation(), site.recorded)
 
     async def edit(self, text: str, host: str) -> str:
         edit = membership.replace("b", host, frozenset()).edit

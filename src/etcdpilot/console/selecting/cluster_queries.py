@@ -37,29 +37,17 @@ def run_check[Seen](looking: Coroutine[Any, Any, Seen]) -> Seen:
 
 
 async def look_at_status(cluster: Cluster) -> Status:
-    from etcdpilot.workflows.change.status import status_of_cluster, status_of_external_cluster
+    from etcdpilot.diagnosing.summary.status_view import status_of
+    from etcdpilot.workflows.doctor.diagnose import diagnose
 
-    if cluster.access:
-        return await status_of_external_cluster(cluster.config, cluster.name)
-    async with opened(cluster, as_it_serves=True) as context:
-        return await status_of_cluster(context, with_hosts=True)
+    async with opened(cluster, as_it_serves=True, needs_members=False) as context:
+        return status_of(await diagnose(context, Depth.ANSWERS))
 
 
 async def judge_status(cluster: Cluster, meanwhile: Callable[[Status], None]) -> Status:
-    from etcdpilot.workflows.doctor import status_verdict
-    from etcdpilot.workflows.repair.advice import advised_status, with_next_step
+    from etcdpilot.workflows.repair.advice import advised_status
 
-    if cluster.access:
-        cluster = cluster.as_found_now()
-        status = await status_verdict.judged_external_cluster(
-            cluster.config, cluster.name, meanwhile
-        )
-        if status.diagnosis is None:
-            return status
-        async with cluster.open(needs_members=False) as context:
-            diagnosis = await with_next_step(cluster, context, status.diagnosis)
-        return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
-    async with opened(cluster, as_it_serves=True) as context:
+    async with opened(cluster, as_it_serves=True, needs_members=False) as context:
         return await advised_status(cluster, context, meanwhile)
 
 

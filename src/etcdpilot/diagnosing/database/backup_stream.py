@@ -14,7 +14,7 @@ GAP_IS_NEWS = timedelta(days=1)
 
 
 def recording_of(evidence: ClusterEvidence) -> Recording | None:
-    backups = evidence.desired.backups if evidence.desired else None
+    backups = evidence.backups
     return backups.recording if backups else None
 
 
@@ -25,7 +25,7 @@ def not_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
     starting = Remedy(
         "Install the recorder as a service, or start it again:", Command("upkeep install")
     )
-    if evidence.desired and evidence.desired.backups and evidence.desired.backups.by_operator:
+    if evidence.backups and evidence.backups.by_operator:
         starting = Remedy(
             "The operator runs the recorder, and logs what fails. To find its pod:",
             Command.shell("kubectl get pods -A -l app.kubernetes.io/name=etcdpilot-operator"),

@@ -52,7 +52,7 @@ def has_ended(folder: SnapshotFolder, outcome: RunOutcome) -> bool:
 
 def only_on_hosts(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn if nothing takes backups to a store, unless somebody has saved one lately."""
-    backups = evidence.desired.backups if evidence.desired else None
+    backups = evidence.backups
     if not (backups and backups.stay_on_hosts and evidence.snapshots):
         return
     if backups.age is None:
@@ -69,7 +69,7 @@ def only_on_hosts(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def no_recent_copy(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report that the members' snapshots are all old, if the cluster relies on them alone."""
-    backups = evidence.desired.backups if evidence.desired else None
+    backups = evidence.backups
     if not (backups and backups.stay_on_hosts and evidence.snapshots):
         return
     snapshots = [each for folder in folders_of(evidence) for each in folder.snapshots]

@@ -20,9 +20,10 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 
 def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     answering = [member for member in evidence.members if member.answers]
-    if evidence.desired and evidence.desired.outdated and evidence.desired.outdated.misleads:
+    if evidence.outdated and evidence.outdated.misleads:
         yield "the members, their hosts and their certificates: this machine is outdated"
         return
+    yield from (f"the host {name}: {why}" for name, why in evidence.unread_hosts.items())
     if isinstance(evidence.entries, Unknown) and answering:
         yield f"the member list: {evidence.entries.why}"
     if isinstance(evidence.alarms, Unknown) and answering:
@@ -60,7 +61,7 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
 
 def backup_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     """Name the command that reads the newest backup, if its file was not hashed."""
-    backups = evidence.desired.backups if evidence.desired else None
+    backups = evidence.backups
     if not (backups and backups.newest and backups.newest_hash):
         return
     if backups.newest_hash.result is HashResult.UNREAD:

@@ -72,7 +72,7 @@ def health_answers(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 def why_nothing_is_known(evidence: ClusterEvidence) -> str:
     """Return why no question of health can be answered, or an empty string if they can be."""
     desired = evidence.desired
-    if desired and desired.outdated and desired.outdated.misleads:
+    if evidence.outdated and evidence.outdated.misleads:
         return "this machine is outdated"
     if desired and desired.being_destroyed:
         return "the cluster is being destroyed"
@@ -196,7 +196,7 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 
 def snapshots_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer | None:
     """Answer by the members' own snapshots. Return None if a store has more, or they take none."""
-    found, backups = evidence.snapshots, evidence.desired.backups if evidence.desired else None
+    found, backups = evidence.snapshots, evidence.backups
     if found is None:
         return None
     stored = backups.newest if backups and not backups.predates_restore else None
@@ -235,7 +235,7 @@ def answer_by_snapshot(
 
 def backups_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
     """Answer the question of a restore by what is known of the newest backup."""
-    backups = evidence.desired.backups if evidence.desired else None
+    backups = evidence.backups
     if backups is None:
         return HealthAnswer.not_checked("backups are known only with a cluster file and its state")
 

@@ -46,11 +46,11 @@ def why_not_current(cluster: WatchedCluster) -> str:
 
 def with_present_age(evidence: ClusterEvidence) -> ClusterEvidence:
     """Let the newest backup be as old as it is now, as in the key figure on the same page."""
-    desired = evidence.desired
-    if desired is None or desired.backups is None or desired.backups.newest is None:
+    backups = evidence.backups
+    if backups is None or backups.newest is None:
         return evidence
-    age = datetime.now(UTC) - desired.backups.newest.taken_at
-    return replace(evidence, desired=replace(desired, backups=replace(desired.backups, age=age)))
+    age = datetime.now(UTC) - backups.newest.taken_at
+    return replace(evidence, backups=replace(backups, age=age))
 
 
 def answers_view(cluster: WatchedCluster) -> Html:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from etcdpilot.diagnosing.summary.status_view import with_change
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -31,10 +32,10 @@ from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
 from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
 from etcdpilot.state.store_patience import store_deadline
-from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.context.backup_stores import LOCAL_STORE, store_of
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.doctor.status_verdict import with_running_change
+from etcdpilot.workflows.doctor.running_change import running_change
 from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.repair.advice import with_next_step
 from etcdpilot.workflows.upkeep.current_problems import current_problems
@@ -224,7 +225,10 @@ class WatchedCluster:
             began = time.time()
             found = await self._confirmed_look(context)
             since = datetime.fromtimestamp(began, UTC)
-            found = await asyncio.to_thread(with_running_change, found, context.state, since)
+            change = await asyncio.to_thread(
+                running_change, context.state, since, is_quiet=found.healthy
+            )
+            found = with_change(found, change)
             has_ended = self.status and self.status.change and not found.change
             if has_ended and entries is not None and silent_members(found):
                 return  # the old connection to a restarted member pauses before it tries again

@@ -148,9 +148,8 @@ def known_timer(chosen: Cluster) -> KnownTimer | None:
 
 def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:
     """Add what only the earlier look at the hosts could find."""
-    members = replace(
-        full.evidence, hosts=(), desired=None, findings=(), consumers=(), probes=(), room=()
-    )
+    members = replace(full.evidence, desired=None, backups=None, outdated=None, past=None)
+    members = replace(members, hosts=(), findings=(), consumers=(), probes=(), room=())
     from_members = {each.rule for each in (*rules.diagnose(members), *found.findings)}
     more = (each for each in full.findings if each.rule not in from_members)
     findings = sorted((*found.findings, *more), key=lambda each: each.severity.rank)

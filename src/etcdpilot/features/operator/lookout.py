@@ -13,7 +13,7 @@ from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.change.status import status_of_cluster
+from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import open_cluster
 

@@ -64,8 +64,8 @@ from etcdpilot.state.upkeep import drop_proposal
 from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
 from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.change.execute import execute
-from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import is_paused

@@ -60,11 +60,11 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETENTION, ROLLOUT
 from etcdpilot.state.restores import begun
 from etcdpilot.state.upkeep import read_proposals
+from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.change.applied_retention import cuts_of
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
-from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER, cluster_in_force, is_paused

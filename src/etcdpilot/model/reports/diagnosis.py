@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from enum import IntEnum, auto
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.printed_advice import whole_advice
+from etcdpilot.model.reports.depth import Depth as Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.membership import Quorum
 
@@ -16,16 +16,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.state.locks import RunningChange
-
-
-class Depth(IntEnum):
-    """How far a diagnosis looks. Each depth runs the probes of those before it."""
-
-    ANSWERS = auto()  # the members' status and member list: what a change or a page polls
-    GLANCE = auto()  # `status`: all that needs no new login, and takes a moment
-    METRICS = auto()  # the exporter: it also reads the members' pages, and waits for slow ones
-    HOSTS = auto()  # `doctor`: it logs in to the hosts
-    DEEP = auto()  # `doctor --deep`: it writes a key, and reads all others
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +32,10 @@ class Diagnosis:
     inputs: PlanningInput | None = field(default=None, repr=False)  # its files may hold passwords
     next_step: NextStep | None = None
     change: RunningChange | None = None
-    depth: Depth = Depth.HOSTS
+
+    @property
+    def depth(self) -> Depth:
+        return self.evidence.depth
 
     @property
     def is_bad(self) -> bool:

@@ -17,12 +17,12 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
-from etcdpilot.model.state.generations import Outdatedness
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
     from datetime import datetime
 
     from etcdpilot.model.addresses import MemberUrl
@@ -54,6 +54,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.generations import Outdatedness
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.open_watches import OpenWatches
     from etcdpilot.model.state.operations import OpenOperation
@@ -181,6 +182,7 @@ class MemberEvidence(Struct, frozen=True):
     status: Known[MemberStatus] | Unknown = NOT_ASKED
     read: Known[bool] | Unknown = NOT_ASKED
     denied: Unknown | None = None  # why it tells this user nothing, although it works
+    certificate_end: Known[datetime] | Unknown | None = None  # of the one that it serves
     # Only `doctor` asks for the rest.
     listed: Known[tuple[MemberEntry, ...]] | Unknown = NOT_ASKED
     hash: Known[Digest] | Unknown = NOT_ASKED
@@ -311,7 +313,6 @@ class DesiredState(Struct, frozen=True):
     lost: tuple[tuple[str, str], ...] = ()  # member, what became of its data: missing, older than …
     hardware: tuple[tuple[str, str], ...] = ()  # members, what their machines lack
     drift: tuple[tuple[str, str, str, str], ...] = ()  # member, option, on its host, in the file
-    backups: Backups | None = None
     interrupted: str = ""  # the step at which the last change ended
     is_changing: bool = False  # a command changes the cluster at this moment
     needs_directory: bool = False  # new releases of etcd come from a directory that the user names
@@ -320,7 +321,6 @@ class DesiredState(Struct, frozen=True):
     auth: AuthDifferences | None = None
     gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
     state_problem: tuple[str, str, Advice] | None = None  # of a shared state: what, why, remedy
-    outdated: Outdatedness | None = None  # the state or the cluster file of this machine
     open_watches: OpenWatches | None = None  # of clients that have lost their access
     consumers_left: tuple[tuple[str, str, Advice], ...] = ()  # by a restore: what, why, remedy
     lacks_backup_of_new_cas: bool = False
@@ -337,7 +337,11 @@ class ClusterEvidence(Struct, frozen=True):
     entries: Known[tuple[MemberEntry, ...]] | Unknown  # as a majority has it, or one member
     alarms: Known[tuple[Alarm, ...]] | Unknown = NOT_ASKED
     managed: bool = False  # there is a cluster file
-    wanted: ClusterSpec | None = None  # what it says, if the hosts were observed too
+    wanted: ClusterSpec | None = None  # what it says
+    depth: Depth = Depth.HOSTS
+    doubts: tuple[str, ...] = ()  # what a glance has seen, and only the hosts can settle
+    backups: Backups | None = None  # as the records of this machine know them
+    outdated: Outdatedness | None = None  # the state or the cluster file of this machine
     hosts: tuple[HostEvidence, ...] = ()
     desired: DesiredState | None = None
     room: tuple[tuple[str, int], ...] = ()  # free bytes on the disks of members on this machine
@@ -346,6 +350,7 @@ class ClusterEvidence(Struct, frozen=True):
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
     certificates_at: datetime | None = None  # when certificates were last checked
     unseen_places: tuple[tuple[str, str], ...] = ()  # whose certificates were not read, and why
+    has_unseen_consumers: bool = False  # a glance has not read their certificates
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
     rebuilt: RebuildRecord | None = None  # only read if old or left-out members may matter
     own_learners: frozenset[int] = frozenset()  # that a repair in place has added
@@ -373,7 +378,7 @@ class ClusterEvidence(Struct, frozen=True):
     gateway_users: tuple[str, ...] = ()  # by their keys, and only if a gateway does not work
     tunnels: tuple[NeededTunnel, ...] = ()
     client_ports: tuple[PortAccess, ...] = ()  # of members that were asked from their own hosts
-    unread_hosts: tuple[str, ...] = ()  # that --host names
+    unread_hosts: Mapping[str, str] = {}  # that --host names, each with the reason
     lookalikes: tuple[MemberBlock, ...] = ()  # on those of them that have no member
     first_starts: tuple[MemberBlock, ...] = ()  # of the members of a cluster that has not formed
     edited_starts: tuple[EditedStart, ...] = ()

@@ -1,4 +1,4 @@
-"""The state of a cluster, as `status` shows it. Unknown values are None."""
+"""A diagnosis as `status` shows it. Unknown values are None."""
 
 from __future__ import annotations
 
@@ -10,19 +10,15 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.reports.diagnosis import Diagnosis
-    from etcdpilot.model.reports.evidence import Inquiry
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.model.state.locks import RunningChange
-    from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
 
 
@@ -83,20 +79,19 @@ class Status(Struct, frozen=True):
     members: tuple[MemberRow, ...]
     alarms: tuple[str, ...]
     backups: Backups | None = None  # None: of a cluster that was not built here
-    observed: EtcdObservation | None = None  # the answers that this was made from
+    is_missing: bool = False  # no cluster is known, and nothing listens at its addresses
     findings: tuple[Finding, ...] = ()  # as `doctor` has them, without its notes
     is_misled: bool = False  # the rows may be wrong, because this machine is outdated
     undiagnosed: str = ""  # why there are none from a diagnosis, although it was begun
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
-    inquiry: Inquiry | None = None  # what was seen of members that gave no status
+    entrances: tuple[Entrance, ...] = ()
     has_unseen_consumers: bool = False  # their certificates are on hosts that were not read
     shared_options: tuple[tuple[str, str], ...] = ()  # for a member that waits to be started
     installed: tuple[InstalledMember, ...] = ()  # likewise
-    diagnosis: Diagnosis | None = None  # if the answers gave cause for one
+    diagnosis: Diagnosis | None = None  # if it has gone on to the hosts
     next_step: NextStep | None = None
     stopped: tuple[str, ...] = ()  # by `member stop`
     change: RunningChange | None = None
-    fails_leases: bool = False  # a member reads, but leaves requests about leases unanswered
     has_unread_hosts: bool = False  # `doctor` would log in to them
 
     @property
@@ -120,18 +115,6 @@ class Status(Struct, frozen=True):
     def is_bad(self) -> bool:
         """The verdict of `status`. A change needs only that the members are `healthy`."""
         return not self.healthy or any(each.is_present_fault for each in self.findings)
-
-    @property
-    def entrances(self) -> tuple[Entrance, ...]:
-        return self.inquiry.entrances if self.inquiry else ()
-
-    @property
-    def is_missing(self) -> bool:
-        """Whether no cluster is known, and nothing listens at its addresses."""
-        answers = (each for _, each in (self.observed.statuses if self.observed else ()))
-        return self.quorum.voters == 0 and all(
-            isinstance(each, Unknown) and each.kind is NoAnswer.SILENT for each in answers
-        )
 
     @property
     def healthy(self) -> bool:

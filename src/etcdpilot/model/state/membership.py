@@ -193,15 +193,9 @@ class Membership:
 
     def word_for(self, name: str) -> str:
         """Return the word for this member's state that output shows, such as "voting" or "down"."""
-        state, standing = self.state_of(name), self.standing_of(name)
-        if state is MemberState.ABSENT:
-            return str(state.value)
-        is_voter = name in self.voters
-        if standing in (Standing.WORKING, Standing.INDIRECT):
-            return str((MemberState.VOTING if is_voter else MemberState.LEARNING).value)
-        if not is_voter and standing in (Standing.DOWN, Standing.NEVER_STARTED):
-            return str(MemberState.ADDED.value)
-        return standing.word
+        if self.state_of(name) is MemberState.ABSENT:
+            return str(MemberState.ABSENT.value)
+        return member_word(self.standing_of(name), is_voter=name in self.voters)
 
     def with_state(self, name: str, state: MemberState) -> Membership:
         """Return a copy in which this member has that state, as after a step of a plan.
@@ -220,6 +214,15 @@ class Membership:
     def __str__(self) -> str:
         """Return each member with its state, such as "etcd-0:voting etcd-1:down"."""
         return "  ".join(f"{name}:{self.word_for(name)}" for name, _ in self.states) or "(none)"
+
+
+def member_word(standing: Standing, *, is_voter: bool) -> str:
+    """Return the word for the state of a listed member, such as "voting" or "down"."""
+    if standing in (Standing.WORKING, Standing.INDIRECT):
+        return str((MemberState.VOTING if is_voter else MemberState.LEARNING).value)
+    if not is_voter and standing in (Standing.DOWN, Standing.NEVER_STARTED):
+        return str(MemberState.ADDED.value)
+    return standing.word
 
 
 class QuorumRisk(Enum):

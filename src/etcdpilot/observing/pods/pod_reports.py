@@ -75,7 +75,7 @@ async def evidence_of(
     selector: str,
     pods: Sequence[KubeObject],
     members: Mapping[str, str],
-    has_failure: Awaitable[bool] | None = None,
+    has_failure: bool = False,
 ) -> PodsEvidence:
     """`members`: their names, by those of the pods. If a member fails, all logs are read."""
     namespace = kubectl.namespace
@@ -88,11 +88,10 @@ async def evidence_of(
     unread = [f"the events of the pods: {events.why}"] if isinstance(events, Unknown) else []
     if isinstance(budgets, Unknown):
         unread.append(f"the disruption budget: {budgets.why}")
-    all_logs = has_failure is not None and await has_failure
     return PodsEvidence(
         kubectl,
         selector,
-        tuple(await asyncio.gather(*(with_log(api, namespace, x, all_logs) for x in reports))),
+        tuple(await asyncio.gather(*(with_log(api, namespace, x, has_failure) for x in reports))),
         Known(budgets_of(pods, budgets.value)) if isinstance(budgets, Known) else budgets,
         tuple(unread),
         naming=await naming_of(api, namespace, pods),

@@ -7,13 +7,11 @@ a fault.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Awaitable, Iterator
 from copy import replace
-from functools import wraps
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import (
-    STARTING_SECONDS,
     examination_of,
     is_restarting,
     standing,
@@ -37,23 +35,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 GLANCE_SECONDS = 5.0
-
-
-def again_after_restart[**Arguments](
-    diagnose: Callable[Arguments, Coroutine[Any, Any, Diagnosis]],
-) -> Callable[Arguments, Coroutine[Any, Any, Diagnosis]]:
-    """Wrap a diagnosis so that it runs once more if a member restarted while it was probed."""
-
-    @wraps(diagnose)
-    async def settled(*arguments: Arguments.args, **options: Arguments.kwargs) -> Diagnosis:
-        """Diagnose, and if a member was restarting, wait a moment and diagnose again."""
-        first = await diagnose(*arguments, **options)
-        if not has_met_restart(first.evidence):
-            return first
-        await asyncio.sleep(STARTING_SECONDS)
-        return await diagnose(*arguments, **options)
-
-    return settled
 
 
 def has_met_restart(evidence: ClusterEvidence) -> bool:
@@ -260,11 +241,6 @@ def works(location: MemberLocation, evidence: ClusterEvidence) -> bool:
 def has_just_started(location: MemberLocation, evidence: ClusterEvidence) -> bool:
     """Tell whether the process of the member at this location has started only a moment ago."""
     return has_run_less(JUST_STARTED, member_for(location, evidence), evidence)
-
-
-async def shows_signs(run: RunScript, location: MemberLocation) -> bool:
-    """Tell whether the host of a member gives a reason to examine it, although it works."""
-    return await look_for_signs(run, location) == Known(True)
 
 
 async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool] | Unknown:

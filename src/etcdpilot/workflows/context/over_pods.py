@@ -4,7 +4,7 @@ ports. Nothing is changed in Kubernetes, and nothing that is read there is writt
 import asyncio
 import re
 import ssl
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import replace
 from functools import partial
@@ -214,7 +214,7 @@ async def look_again(
     api: KubeApi,
     kubectl: Kubectl,
     name: str,
-    has_failure: Awaitable[bool],
+    has_failure: bool,
     claimed: frozenset[str] = frozenset(),
 ) -> PodsEvidence:
     """The pods as they are now, for each look of `doctor`."""

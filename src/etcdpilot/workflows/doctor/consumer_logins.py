@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from copy import replace
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
@@ -17,8 +19,10 @@ from etcdpilot.model.code_names import REFUSED_PASSWORD
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.client_addresses import place
 from etcdpilot.state.users import usable_password
+from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
@@ -34,6 +38,14 @@ class ConsumerLogin:
     consumer: ConsumerSpec
     user: UserSpec
     password: str = field(repr=False)  # as its settings have it
+
+
+async def refusals(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Report the consumers whose logins etcd refuses. Without a quorum it refuses all."""
+    if not quorum_of(evidence).holds:
+        return evidence
+    refused = await refused_logins(await read_logins(look.context.wanted), look.context)
+    return replace(evidence, findings=(*evidence.findings, *refused))
 
 
 async def read_logins(wanted: ClusterSpec) -> list[ConsumerLogin]:

@@ -7,21 +7,81 @@ from collections.abc import Iterator
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import DesiredState
+from etcdpilot.model.etcd.answers import MemberStatus
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.reports.evidence import ClusterEvidence, DesiredState, MemberEvidence
+from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.spec.users import AuthObservation
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
+from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.observing.members.membership import first_inquiry, membership
+from etcdpilot.observing.members.silent_members import without_waiting_again
+from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.commands.open_operations import operation_refusals
 from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.restores import last_restore
-from etcdpilot.state.runs import runs
+from etcdpilot.state.runs import runs, stopped_by_down
+from etcdpilot.workflows.change.lost_hosts import notice_returns
+from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
+from etcdpilot.workflows.change.revocation_records import with_whole_list
+from etcdpilot.workflows.doctor.edited_starts import edited_starts
+from etcdpilot.workflows.doctor.look import Look
+from etcdpilot.workflows.doctor.own_hosts import ObservedHosts
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
+
+
+async def comparison(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Plan as `apply` would from these answers and hosts, and add what that shows."""
+    context, seen = look.context, await look.hosts
+    observed = await with_doubtful_data(
+        context, as_observation(context.wanted.roster, evidence, seen)
+    )
+    inputs = PlanningInput(context.wanted, observed, seen.recorded, evidence.now, seen.files)
+    inputs = with_whole_list(context.state.draft(), inputs)
+    with without_waiting_again(evidence.members):
+        inputs = look.inputs = await with_users_observed(context, inputs)
+        auth = await compare_auth(context, inputs)
+    desired = desired_state(context, inputs, auth)
+    if not inputs.has_formed:
+        from etcdpilot.workflows.context.store_survey import survey_stores_and_hosts
+
+        survey = await survey_stores_and_hosts(context, observed.reachable)
+        desired = replace(desired, stored_backups=await survey.advice())
+    notice_returns(context, inputs)
+    returned = {member.name: member for member in reversed(evidence.returned)}  # answers count most
+    return replace(
+        evidence,
+        desired=desired,
+        stops=tuple(stop for stop in seen.recorded.stops if stop[0] in stopped_members(inputs)),
+        down_at=None if observed.etcd.answers else stopped_by_down(context.state.root),
+        edited_starts=tuple(edited_starts(inputs)),
+        returned=tuple(returned[name] for name in sorted(returned)),
+    )
+
+
+def as_observation(roster: Roster, evidence: ClusterEvidence, seen: ObservedHosts) -> Observation:
+    """Convert the evidence of `doctor` into the observation that a planner takes."""
+    statuses = tuple((member.name, status_for_plan(member)) for member in evidence.members)
+    alarms = evidence.alarms.value if isinstance(evidence.alarms, Known) else ()
+    etcd = EtcdObservation(evidence.entries, statuses, alarms)
+    inquiry = first_inquiry(roster, etcd, seen.recorded, seen.hosts)
+    return Observation(seen.hosts, etcd, membership(roster, etcd, seen.recorded, inquiry))
+
+
+def status_for_plan(member: MemberEvidence) -> Known[MemberStatus] | Unknown:
+    """Return the member's status, or for a voter that answers no read, why it does not.
+
+    A plan counts a voter as running only if it answers a linearizable read.
+    """
+    if member.is_voter and isinstance(member.read, Unknown):
+        return member.read
+    return member.status
 
 
 def desired_state(

@@ -19,6 +19,13 @@ from etcdpilot.observing.members.member_status import former_cluster_at
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.member_copies import is_in_old_data
 from etcdpilot.workflows.context.external import open_endpoints
+from etcdpilot.workflows.doctor.look import Look
+
+
+async def records_on_hosts(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    return await with_earlier_repairs(
+        evidence, look.access, always=look.is_deep or look.is_for_repair
+    )
 
 
 async def with_earlier_repairs(

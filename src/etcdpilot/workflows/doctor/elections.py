@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.workflows.doctor.logs"]
+
 import asyncio
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from copy import replace
 
+from etcdpilot.diagnosing.members.speed import election_witness
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.evidence import ClusterEvidence, Elections
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
+from etcdpilot.workflows.doctor.look import Look
 
 LINES, SECONDS = 5000, 3.0
 ELECTED = re.compile(
@@ -21,6 +26,13 @@ ELECTED = re.compile(
 )
 ZONES = {"Z": "UTC", "": "(the host's time)"}
 HANDOVER = re.compile(r"\[term (\d{1,20})\] (?:starts to transfer leader|received MsgTimeoutNow)")
+
+
+async def in_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Search the logs for elections, if a member counts leader changes that no restart explains."""
+    if not election_witness(evidence):
+        return evidence
+    return replace(evidence, elections=await read_elections(evidence, look.own))
 
 
 async def read_elections(evidence: ClusterEvidence, context: ClusterContext | None) -> Elections:

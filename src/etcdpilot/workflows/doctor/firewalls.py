@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = [
+    "etcdpilot.diagnosing.client_side.client_access",
+    "etcdpilot.diagnosing.faults.start_faults",
+]
+
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
 from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.probes.port_access import (
     QUICK_SECONDS,
@@ -19,6 +27,7 @@ from etcdpilot.observing.probes.port_access import (
     best_access,
     knock_from_here,
 )
+from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
@@ -28,6 +37,49 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.installed import InstalledMember
 
 LOGIN_SECONDS = 5.0
+
+
+async def tunnelled_ports(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Try from the other hosts the client ports of the members that answer through a tunnel.
+
+    Through it, we reach a port that a firewall may close to clients. Without a look at the hosts,
+    only ports are tried that are closed to this machine.
+    """
+    hosts = look.context.hosts
+    tunnelled = (
+        hosts.routes.tunnels if look.depth >= Depth.HOSTS else hosts.routes.around_closed_ports
+    )
+    names = [each.name for each in evidence.members if each.answers and each.name in tunnelled]
+    ports = await try_behind_tunnels(hosts, names)
+    return replace(evidence, client_ports=ports, tunnels=hosts.routes.needed)
+
+
+async def listed_ports(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Try whether other machines reach the members on hosts with a login, or on this machine.
+
+    A glance leaves out those on this machine.
+    """
+    machines = [member.machine for member in look.access.installed]
+    is_here = not look.depth.is_brief and any(not machine.is_remote for machine in machines)
+    if not (is_here or any(machine.login for machine in machines)):
+        return evidence
+    return replace(evidence, client_ports=await try_listed_ports(look.access.installed, evidence))
+
+
+async def peer_ports(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Let the hosts try each other's peer ports, and add findings for those that are blocked.
+
+    `doctor` alone does that only if a member fails, or something points to a firewall.
+    """
+    installed = evidence.installed
+    if not any(member.machine.is_remote for member in installed):
+        return evidence
+    has_failure = any(not member.works for member in failed_members(evidence))
+    is_due = has_failure or look.is_deep or look.is_for_repair
+    if not (is_due or await may_have_closed_peer_ports([x for x in installed if x.machine.login])):
+        return evidence
+    blocked = blocked_peer_ports(await try_peer_ports(installed))
+    return replace(evidence, findings=(*blocked, *evidence.findings))
 
 
 async def try_listed_ports(
@@ -44,17 +96,6 @@ async def try_listed_ports(
         if runs and member.entry:
             urls[member.entry.name] = member.entry.client_urls
     return await try_client_ports(installed, urls, has_peers=len(entries) > 1)
-
-
-async def try_configured_ports(installed: Sequence[InstalledMember]) -> tuple[PortAccess, ...]:
-    """Try the client URLs in the files of remote members, without waiting for a member list."""
-    remote = [member for member in installed if member.machine.is_remote]
-    urls = {
-        member.name: member.urls("advertise-client-urls") or member.urls("listen-client-urls")
-        for member in remote
-    }
-    has_peers = len(remote) > 1 or any(len(member.urls("initial-cluster")) > 1 for member in remote)
-    return await try_client_ports(remote, urls, has_peers=has_peers)
 
 
 async def try_client_ports(

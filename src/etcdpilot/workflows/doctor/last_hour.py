@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.catalog.lookup import recognise
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.members.log_events import is_notable, is_present_error
 from etcdpilot.diagnosing.members.membership import GONE
 from etcdpilot.drivers.log_readers import LogReader
@@ -17,12 +17,14 @@ from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.knowledge import known_values
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.log_events import LogEvent, RecentLog
 from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
 from etcdpilot.workflows.change.failed_starts import locate_member, members_with_shell, works
+from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
@@ -33,6 +35,19 @@ FEW_LINES, MANY_LINES = 1000, 30_000
 SECONDS = 4.0
 PAUSE_SECONDS = 1.0
 MOST_LOOKS = 15
+
+
+async def recent_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Add the last hour of the members' logs.
+
+    A repair reads none if NOSPACE is the only fault: each refused write has its line, and none
+    changes the cure.
+    """
+    alarms = {alarm.type for alarm in active_alarms(evidence)}
+    is_only_full = alarms == {AlarmType.NOSPACE} and quorum_of(evidence).is_complete
+    if look.is_for_repair and is_only_full:
+        return evidence
+    return replace(evidence, logs=await read_recent_logs(evidence, look.own, deep=look.is_deep))
 
 
 async def read_recent_logs(

@@ -5,10 +5,12 @@ Only hosts that have answered are asked, so this opens no login.
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.workflows.context.member_snapshots"]
+
 from copy import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
 from etcdpilot.diagnosing.members.hosts import observed_hosts
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import HostFailed
@@ -18,12 +20,29 @@ from etcdpilot.workflows.context.member_snapshots import (
     installed_places,
     own_places,
 )
+from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 SILENT = "Its host is unreachable."
+
+
+async def newest_snapshots(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Add the newest snapshot on each member's host, or take them from recent evidence.
+
+    Without a state, they may be the only backups that a repair of a lost quorum can find.
+    """
+    if look.recent and look.recent.snapshots and not look.is_deep:
+        return replace(evidence, snapshots=look.recent.snapshots)
+    snapshots = None
+    if look.own is None:
+        if not (look.is_for_repair and quorum_of(evidence).holds):
+            snapshots = await installed_snapshots(evidence, deep=look.is_deep)
+    elif look.reads_backups and look.own.wanted.abilities.has_timers:
+        snapshots = await own_snapshots(evidence, look.own, deep=look.is_deep)
+    return replace(evidence, snapshots=snapshots)
 
 
 async def own_snapshots(

@@ -6,6 +6,13 @@ long as the file is provably unchanged.
 
 from __future__ import annotations
 
+__lazy_modules__ = [
+    "etcdpilot.backups.catalogue",
+    "etcdpilot.backups.interface",
+    "etcdpilot.backups.stored_hash",
+    "etcdpilot.workflows.context.backup_stores",
+]
+
 from contextlib import suppress
 from copy import replace
 from pathlib import Path
@@ -22,14 +29,17 @@ from etcdpilot.backups.stored_hash import (
     sha256_of,
     stored_backup,
 )
+from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.backups import HashCheck, HashResult
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.units import size
 from etcdpilot.state.records import HASHED_BACKUP
 from etcdpilot.state.store_patience import store_deadline
-from etcdpilot.workflows.context.backup_stores import single_store
+from etcdpilot.workflows.context.backup_stores import missing_directories, single_store
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
+from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.backups import Backups
@@ -42,6 +52,27 @@ MIB = 1 << 20
 ALWAYS_HASHED = 8 * MIB  # which also finds damage that changes no stamp
 LARGEST_FILE, LARGEST_OBJECT = 256 * MIB, 32 * MIB
 DIFFERS = "its size or its SHA-256 is not the one in its manifest"
+
+
+async def stored_files(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Add which backup directories are missing, and whether the newest backup's file is intact.
+
+    No store is read without a quorum: a mount can hang, which must not delay a repair. An object
+    store is not asked again while the last answer is recent.
+    """
+    context, backups = look.context, evidence.backups
+    if backups is None or not quorum_of(evidence).holds:
+        return evidence
+    if context.wanted.backup:
+        missing = await missing_directories(context.wanted, context.state.root)
+        backups = replace(backups, missing_stores=missing)
+    if backups.newest is None or not look.reads_backups:
+        return replace(evidence, backups=backups)
+    before = look.recent.backups if look.recent and not look.is_deep else None
+    is_remote = not backups.newest.where.startswith(("/", "file:"))
+    if is_remote and before and before.newest_hash and before.newest == backups.newest:
+        return replace(evidence, backups=replace(backups, newest_hash=before.newest_hash))
+    return replace(evidence, backups=await with_newest_hashed(backups, context, deep=look.is_deep))
 
 
 async def with_newest_hashed(backups: Backups, context: ClusterContext, *, deep: bool) -> Backups:

@@ -9,7 +9,7 @@ from copy import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.database.past_data import (
     abandoned_copies,
     is_restored_since,
@@ -18,21 +18,19 @@ from etcdpilot.diagnosing.database.past_data import (
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.data_directory.data_start import ACCEPT_START, DATA_START
 from etcdpilot.hosts.scripts.script_output import answers
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.past_data import DataStart, PastData
 from etcdpilot.model.spec.backups import BackupComparison
-from etcdpilot.observing.members.own_backups import compare_with_backups
-from etcdpilot.state.directory import StateFolder, root_without_file
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
-from etcdpilot.state.last_backup import accept_marks, marks_of, note_marks
+from etcdpilot.state.last_backup import accept_marks, note_marks
 from etcdpilot.state.records import DETACHED, MANUAL_MOUNTS, OLDER_DATA
 from etcdpilot.workflows.change.failed_starts import locate_member, members_with_shell, works
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
+from etcdpilot.workflows.doctor.look import Look
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.starts import MemberLocation
@@ -52,50 +50,26 @@ class DataShell(NamedTuple):
     project: str = ""  # the directory of its Compose file
 
 
-async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) -> PastData | None:
-    """Collect what shows whether a cluster with a cluster file has lost writes that it once had.
+async def older_data(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
+    """Search for older data and lost mounts beside each working member.
 
-    It compares with the backups, and searches for older data beside each working member. Return
-    None if the cluster is not built or has no quorum, and during a restore or `destroy`.
+    With the comparison of the backups, that shows whether the cluster has lost writes. Nothing is
+    judged if it is not built or has no quorum, nor during a restore or `destroy`.
     """
-    desired, state = evidence.desired, context.state
-    if not (desired and desired.exists and quorum_of(evidence).holds):
-        return None
-    if desired.restoring or desired.being_destroyed:
-        return None
-    shells = own_shells(evidence, context)
-    backups, starts = await asyncio.gather(
-        compare_with_backups(marks_of(state), context.connection),
-        asyncio.gather(*map(read_data_start, shells)),
-    )
-    if backups.missed and any(start.restored_at for start in starts):
-        starts = await asyncio.gather(*(read_data_start(shell, needs_age=True) for shell in shells))
-    past = PastData(backups, tuple(starts), has_file=True)
-    if context.wanted.adopted is None and any(start.copies for start in starts):
-        past = replace(past, built_at=first_change_time(state))
-    return reconcile_with_notes(past, evidence, state)
-
-
-async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> PastData | None:
-    """Collect what shows whether a cluster without a cluster file has lost writes that it once had.
-
-    It compares with the backups, and searches for older data and lost mounts beside each member.
-    Return None without a quorum.
-    """
-    from etcdpilot.workflows.context.external import open_endpoints
-
-    if not (quorum_of(evidence).holds and statuses_of(evidence)):
-        return None
-    state, backups = external_state(evidence, config), BackupComparison()
-    if marks := marks_of(state, None if config.state else config.addresses):
-        async with open_endpoints(config) as connection:
-            backups = await compare_with_backups(marks, connection)
-    shells = installed_shells(evidence)
+    desired, state = evidence.desired, look.state_of(evidence)
+    is_replaced = desired and (not desired.exists or desired.restoring or desired.being_destroyed)
+    if state is None or is_replaced or not quorum_of(evidence).holds:
+        return replace(evidence, past=None)
+    backups = evidence.past.backups if evidence.past else BackupComparison()
+    shells = own_shells(evidence, look.own) if look.own else installed_shells(evidence)
     mounts = manual_mounts(evidence)
     needs_age = bool(backups.missed or any(mounts.values()) or noted_mounts(state))
     starts = await asyncio.gather(*(read_data_start(each, needs_age=needs_age) for each in shells))
-    past = PastData(backups, with_lost_mounts(starts, mounts, state), bool(config.state))
-    return reconcile_with_notes(past, evidence, state)
+    has_file = bool(look.own or look.access.state)
+    past = PastData(backups, with_lost_mounts(starts, mounts, state), has_file)
+    if look.own and look.own.wanted.adopted is None and any(start.copies for start in starts):
+        past = replace(past, built_at=first_change_time(state))
+    return replace(evidence, past=reconcile_with_notes(past, evidence, state))
 
 
 def manual_mounts(evidence: ClusterEvidence) -> dict[str, str]:
@@ -146,12 +120,6 @@ def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:
     """Record the results of comparing the cluster with its backups, unless this is a dry run."""
     if evidence.past and not IS_DRY_RUN.get():
         note_marks(state, evidence.past.backups.marks)
-
-
-def external_state(evidence: ClusterEvidence, config: ClientConfig) -> StateFolder:
-    """Return the state directory of an external cluster: the given one, or that for its ID."""
-    cluster_id = min(each.cluster_id for each in statuses_of(evidence).values())
-    return StateFolder(config.state or root_without_file(as_hex(cluster_id)))
 
 
 def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataShell]:

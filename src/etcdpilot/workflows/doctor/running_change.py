@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.state.runs"]
+
+import os
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.state.runs import runs
@@ -17,11 +21,16 @@ if TYPE_CHECKING:
 RENEWED_SECONDS = 6  # a command renews its lease every two
 
 
-def running_change(state: StateFolder, since: datetime) -> RunningChange | None:
+def running_change(
+    state: StateFolder, since: datetime, *, is_quiet: bool = False
+) -> RunningChange | None:
     """Return the change that runs now, or has succeeded `since` the members were asked, or None.
 
-    The proof is the kernel's lock on the record of a run, or a lease that was just renewed.
+    The proof is the kernel's lock on the record of a run, or a lease that was just renewed. If
+    the cluster `is_quiet`, this costs only the test of one file's lock, unless that is held.
     """
+    if is_quiet and not has_locked_run(state):
+        return None
     run = None
     with suppress(OSError):
         if (state.root / "runs").is_dir():
@@ -37,6 +46,15 @@ def running_change(state: StateFolder, since: datetime) -> RunningChange | None:
         step = holder.progress
         return RunningChange(holder.command, step.number, step.total, frozenset(step.stopped))
     return None
+
+
+def has_locked_run(state: StateFolder) -> bool:
+    """Tell whether a command still runs, by the lock on the newest record of a run."""
+    newest = max(state.root.glob("runs/*.jsonl"), default=None)
+    if newest is not None:
+        with suppress(OSError), open_handle(newest, os.O_RDONLY) as handle:
+            return not try_lock(handle, shared=True)
+    return False
 
 
 def has_succeeded_since(run: RecordedRun, since: datetime) -> bool:

@@ -6,6 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import CLUSTER_UNOPENED, OPERATION_UNFINISHED
@@ -22,11 +23,8 @@ from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.context.adopted_state import assume_member, copy_certificate
 from etcdpilot.workflows.context.store_survey import survey_stores
-from etcdpilot.workflows.doctor.diagnose import (
-    ask_members,
-    diagnosis_of,
-    hosts_as_evidence,
-)
+from etcdpilot.workflows.doctor.own_hosts import hosts_as_evidence
+from etcdpilot.workflows.doctor.patient_answers import ask_members
 
 
 async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotError) -> Diagnosis:

@@ -17,10 +17,9 @@ from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.observing.members.member_status import cause_of, outcome, own_status, read_a_key
-from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.probes.metrics import read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, read_page
-from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.workflows.change.answers import status_of_cluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -83,7 +82,7 @@ async def with_status(sample: TopSample, context: ClusterContext) -> TopSample:
         each.is_entrance for each in connection.endpoints.values()
     ):
         return sample
-    status = await look_at_status(roster, connection, remember_identity(context.identity))
+    status = await status_of_cluster(context)
     return replace(sample, status=status)
 
 

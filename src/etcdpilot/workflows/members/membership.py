@@ -26,11 +26,11 @@ from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows.change import operations
+from etcdpilot.workflows.change.answers import status_of_cluster
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Planner
 from etcdpilot.workflows.change.lost_hosts import recorded_lost
 from etcdpilot.workflows.change.planning_input import look, look_at_whole_cluster
 from etcdpilot.workflows.change.purposes import machine_of, new_member, with_new_consumers
-from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext

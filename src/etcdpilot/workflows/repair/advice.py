@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.doctor.status_verdict import Meanwhile
+    from etcdpilot.workflows.doctor.diagnose import Meanwhile
 
 GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 
@@ -142,9 +142,9 @@ async def advised_status(
     cluster: Cluster, context: ClusterContext, meanwhile: Meanwhile = lambda status: None
 ) -> Status:
     """Return the status of a cluster, with the next step if it is unhealthy."""
-    from etcdpilot.workflows.doctor.status_verdict import judged_cluster
+    from etcdpilot.workflows.doctor.diagnose import diagnose_as_needed
 
-    status = await judged_cluster(context, meanwhile)
+    status = await diagnose_as_needed(context, meanwhile)
     if status.diagnosis is not None:
         diagnosis = await with_next_step(cluster, context, status.diagnosis)
         return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
@@ -162,7 +162,7 @@ async def step_after(
     if the command `needs_start`. A short status comes first, so that a healthy cluster costs no
     diagnosis.
     """
-    from etcdpilot.workflows.change.status import status_of_cluster
+    from etcdpilot.workflows.change.answers import status_of_cluster
     from etcdpilot.workflows.context.cluster_context import open_cluster
     from etcdpilot.workflows.context.cluster_file import read_file
 

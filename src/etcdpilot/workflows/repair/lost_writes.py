@@ -12,6 +12,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor import past_data
+from etcdpilot.workflows.doctor.look import external_state
 from etcdpilot.workflows.repair.going_back import use_restore
 from etcdpilot.workflows.repair.interface import RepairRun
 
@@ -90,7 +91,7 @@ def question_about(loss: Finding) -> Question:
 async def accept(evidence: ClusterEvidence, cluster: Cluster) -> None:
     """Record that the user accepts the lost writes, so that `doctor` no longer reports them."""
     if not cluster.owns_configuration:
-        state = past_data.external_state(evidence, cluster.config)
+        state = external_state(evidence, cluster.config)
         shells = past_data.installed_shells(evidence)
         await past_data.accept_losses(evidence, state, shells)
         return

@@ -14,6 +14,7 @@ from etcdpilot.console.changing.plans import ProgressPrinter
 from etcdpilot.console.changing.progress import ProgressDisplay
 from etcdpilot.console.findings.status import findings_text, members_table, status_text, summary
 from etcdpilot.console.text import wrapped
+from etcdpilot.diagnosing.summary.status_view import with_lag
 from etcdpilot.etcd.errors import Failure
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import Header, MemberEntry
@@ -29,10 +30,12 @@ from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.observing.members.member_status import SILENT
-from etcdpilot.observing.members.status import status_of, with_lag
+from tests.support.diagnoses import status_from
 from tests.support.doubles.simulated_members import simulated_status
+from tests.unit.clusters import cluster, member
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))
+ALONE = cluster(member(0))
 MEMORY = RecordedState(token="", cluster_id="", member_ids=())
 
 
@@ -40,7 +43,7 @@ def errors_of(entry: MemberEntry) -> tuple[str, ...]:
     observed = EtcdObservation(
         Known((entry,)), (("etcd-0", Unknown("it does not accept connections")),)
     )
-    status = status_of(ROSTER, observed, None, {}, MEMORY)
+    status = status_from(ALONE, observed, MEMORY)
     return status.members[-1].errors
 
 
@@ -59,7 +62,7 @@ def test_a_member_with_an_unsafe_name_is_shown_by_its_id() -> None:
 
 def test_control_characters_in_the_version_of_a_member_are_not_printed() -> None:
     observed = EtcdObservation(Known(()), ())
-    status = status_of(ROSTER, observed, None, {}, MEMORY)
+    status = status_from(ALONE, observed, MEMORY)
     assert "\x1b[2J" not in summary(replace(status, version="3.5\x1b[2J"))
 
 
@@ -128,7 +131,7 @@ def test_without_a_terminal_a_long_wait_is_reported_once(
 
 def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
-    found = status_of(ROSTER, observed, None, {}, MEMORY)
+    found = status_from(ALONE, observed, MEMORY)
     found = replace(
         found,
         backups=Backups(
@@ -142,7 +145,7 @@ def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
 
 def test_status_gives_the_remedy_of_the_first_finding_and_names_other_urgent_ones() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
-    found = status_of(ROSTER, observed, None, {}, MEMORY).judged_by(
+    found = status_from(ALONE, observed, MEMORY).judged_by(
         Finding(rule, severity, "etcd-0", f"What of {rule}.", "", f"Remedy of {rule}.")
         for rule, severity in (
             ("CLU-004", Severity.CRITICAL),

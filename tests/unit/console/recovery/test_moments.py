@@ -150,6 +150,6 @@ def test_doctor_reports_a_silent_recorder_and_new_gaps(
     noted: Recording | None, expected: list[str]
 ) -> None:
     backups = Backups(None, None, None, recording=noted)
-    evidence = SimpleNamespace(now=NOW, desired=SimpleNamespace(backups=backups))
+    evidence = SimpleNamespace(now=NOW, backups=backups)
     found = [each for rule in backup_stream.RULES for each in rule(evidence)]
     assert [f"{each.severity.value} {each.rule}" for each in found] == expected

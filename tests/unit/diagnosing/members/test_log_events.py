@@ -9,7 +9,7 @@ from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
 from etcdpilot.diagnosing.members.log_events import course_of
-from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.scripts.inventory import OWN_KILL
@@ -20,7 +20,6 @@ from etcdpilot.model.reports.log_events import RecentLog
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.installed.stray_data import stray_data_advice
 from etcdpilot.observing.starts.recent_logs import events_in
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.doctor.last_hour import FEW_LINES, read_recent, with_repetitions_confirmed
 from tests.unit.diagnosing.recent_logs import line, log
 from tests.unit.doctor_evidence import MIB, NOW, cluster_evidence, dead, member, slow

@@ -2,8 +2,8 @@
 
 from copy import replace
 
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.model.knowledge import Known
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, cut_off, status
 
 

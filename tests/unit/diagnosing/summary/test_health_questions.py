@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
-from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.rules import diagnose, diagnosis_of
 from etcdpilot.diagnosing.summary.questions import health_answers
 from etcdpilot.libs.wal.origin import LogOrigin
 from etcdpilot.model.errors import HostFailed
@@ -23,7 +23,6 @@ from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBacku
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.doctor.past_data import with_lost_mounts
 from etcdpilot.workflows.repair.advice import during_change, with_foreign_step
 from tests.unit.diagnosing import sound_members

@@ -4,6 +4,7 @@ from copy import replace
 
 from etcdpilot.console.findings.diagnosis import diagnosis_text
 from etcdpilot.console.findings.diagnosis_json import diagnosis_document
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.diagnosing.summary.member_blocks import member_blocks, options_behind
 from etcdpilot.model.reports.log_events import RecentLog
 from etcdpilot.model.reports.member_blocks import (
@@ -15,7 +16,6 @@ from etcdpilot.model.reports.member_blocks import (
     rows_of,
 )
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from tests.unit.diagnosing.sound_members import member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, entry
 from tests.unit.pod_evidence import failing, in_pods, pod, reported, waiting

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 import pytest
 
+from etcdpilot.diagnosing.summary.status_view import with_lag
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.findings import finding_cards
 from etcdpilot.features.dashboard.health import verdict
@@ -27,7 +28,6 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.logs import LogLine
 from etcdpilot.model.state.membership import Quorum
-from etcdpilot.observing.members.status import with_lag
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord
 from tests.unit.features.dashboard import sample_dashboard

@@ -159,7 +159,7 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
     """
     desired, disk_fault = diagnosis.evidence.desired, blocking_disk_fault(diagnosis)
     cause = disk_fault or next(iter(diagnosis.findings), INTERRUPTED)
-    if desired is None or desired.outdated or disk_fault:
+    if desired is None or diagnosis.evidence.outdated or disk_fault:
         return ManualTask(cause, Remedy(cause.remedy))
     if desired.being_destroyed:
         refusal = desired.plan.refusals[0]

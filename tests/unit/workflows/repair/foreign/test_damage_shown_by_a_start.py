@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.applying.corrections import restart_or_roll_back
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.hosts.scripts.failed_start_scripts import READ_LOG
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.corrections import MemberCorrection
@@ -17,7 +18,6 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.starts import Probe
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.start_evidence import LINES, one_down, seen

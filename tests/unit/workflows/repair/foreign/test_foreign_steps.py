@@ -8,6 +8,7 @@ import pytest
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
 from etcdpilot.diagnosing.faults.start_faults import failed_members
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import FileEdit, Rejoin, ServiceEdit
 from etcdpilot.model.facts import READY_LEARNER, FindingFacts
@@ -22,7 +23,6 @@ from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.planning.repair.table import correcting
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.foreign import foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.hosts.data_directory.member_data import STAGING, SwapState
 from etcdpilot.model.consent import NO_CONSENT
 from etcdpilot.model.next_step import Means
@@ -16,7 +17,6 @@ from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.workflows.doctor import earlier_repairs
-from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.foreign.other_hosts import were_founded_together
