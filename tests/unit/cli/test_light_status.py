@@ -9,12 +9,16 @@ OF_STATUS = (
     "cli.status",
     "workflows.context.cluster_file",
     "workflows.context.cluster_context",
-    "workflows.change.answers",
+    "workflows.doctor.diagnose",
+    "workflows.doctor.answers",
+    "workflows.doctor.records",
+    "workflows.doctor.doubts",
 )
 NOT_NEEDED = {
     "shutil",
     "etcdpilot.model.spec.certificates",
     "etcdpilot.model.spec.files",
+    "etcdpilot.model.reports.starts",
     "etcdpilot.model.steps.steps",
     "etcdpilot.rendering.options",
     "etcdpilot.state.restores",

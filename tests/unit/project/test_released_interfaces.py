@@ -41,11 +41,20 @@ REMOVED = {
     "python Status has lost .observed",
 }
 
+# The manual has never shown these types. Only the two fields of `Status` led to them.
+BEHIND_REMOVED_FIELDS = """
+    Addresses EtcdObservation GatewayAnswer GatewayState Handshake HandshakeOutcome
+    HashOfPresentKeys Histogram Inquiry Known LastRevision LoginRefused MemberEvidence
+    MemberMetrics NoAnswer Obstacle OpenConnections PeerListener PeerPorts Port SigningCa Signs
+    Standing Unknown V2Store
+"""
+
 
 def broken_names():
     found = breaks(read_facts(HERE / LATEST / "names.txt"), inspection.names())
     assert set(found) >= REMOVED
-    return [each for each in found if each not in REMOVED]
+    behind = BEHIND_REMOVED_FIELDS.split()
+    return [x for x in found if x not in REMOVED and x.split()[1].partition(".")[0] not in behind]
 
 
 def test_commands_flags_keys_and_python_names_of_the_last_release_still_exist():

@@ -35,7 +35,7 @@ from tests.support.doubles.simulated_members import simulated_status
 from tests.unit.clusters import cluster, member
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))
-ALONE = cluster(member(0))
+ALONE = cluster(member(0), name="dev")
 MEMORY = RecordedState(token="", cluster_id="", member_ids=())
 
 
