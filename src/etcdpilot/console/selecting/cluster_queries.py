@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Callable, Coroutine
-from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 

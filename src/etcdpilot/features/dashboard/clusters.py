@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from etcdpilot.diagnosing.summary.status_view import with_change
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from etcdpilot.backups.verification import backups
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.console.selecting.cluster_selection import selected_again
 from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
+from etcdpilot.diagnosing.summary.status_view import with_change
 from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
