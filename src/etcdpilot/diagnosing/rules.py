@@ -1,11 +1,14 @@
 """Runs all rules over the evidence, and puts their findings in order."""
 
+from __future__ import annotations
+
 # `status` has to be quick, and most rules have nothing to read in its evidence.
 __lazy_modules__ = [
     "etcdpilot.diagnosing",
     "etcdpilot.diagnosing.client_side",
     "etcdpilot.diagnosing.database",
     "etcdpilot.diagnosing.database.past_data",
+    "etcdpilot.diagnosing.member_views",
     "etcdpilot.diagnosing.members",
     "etcdpilot.diagnosing.members.log_events",
     "etcdpilot.diagnosing.pods",
@@ -15,6 +18,7 @@ __lazy_modules__ = [
 
 from collections.abc import Callable, Iterable, Iterator
 from copy import replace
+from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing import desired
 from etcdpilot.diagnosing.causes import (
@@ -34,6 +38,7 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.database import backups, contents, data, member_snapshots, returned
 from etcdpilot.diagnosing.database.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.database.past_data import with_lost_writes
+from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.members import (
     hosts,
     identity,
@@ -62,6 +67,9 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.generations import Outdatedness
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import PlanningInput
 
 Rule = Callable[[ClusterEvidence], Iterator[Finding]]
 BEYOND_A_GLANCE = "the hosts, logs, metrics, options and data of the members: `doctor` reads them"
@@ -122,10 +130,12 @@ def has_only_answers(evidence: ClusterEvidence) -> bool:
     return evidence.depth.is_brief and not evidence.installed
 
 
-def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
-    """Judge the evidence: count the quorum, run the rules, and list what was not checked."""
+def diagnosis_of(evidence: ClusterEvidence, inputs: PlanningInput | None = None) -> Diagnosis:
+    """Judge the evidence: join the members, run the rules, and list what was not checked."""
     unchecked = (*evidence.doubts, BEYOND_A_GLANCE) if evidence.depth.is_brief else gaps(evidence)
-    return Diagnosis(evidence, quorum_of(evidence), diagnose(evidence), tuple(unchecked))
+    members = () if has_only_answers(evidence) else member_views(evidence, inputs)
+    quorum, findings = quorum_of(evidence), diagnose(evidence)
+    return Diagnosis(evidence, quorum, findings, tuple(unchecked), inputs, members=members)
 
 
 def run_rules(rules: Iterable[Rule], evidence: ClusterEvidence) -> list[Finding]:

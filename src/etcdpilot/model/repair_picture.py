@@ -54,7 +54,7 @@ class Seat(Enum):
 class MemberPicture(NamedTuple):
     """Sums up one member for the rule table: its host, its etcd, its data and its seat.
 
-    It is the same on all platforms. `planning/repair/classifier.py` derives it from symptoms.
+    It is the same on all platforms. `planning/repair/classifier.py` derives it from a `MemberView`.
     """
 
     name: str

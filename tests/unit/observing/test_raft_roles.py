@@ -5,17 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.diagnosing.faults.matched_members import matched_members
+from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.etcd.learners import RaftRoles, remembering_voters
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.observing.members import raft_roles
 from etcdpilot.observing.members.raft_roles import doubtful_voters, learners_in_outage
-from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.symptoms import member_symptoms
 from tests.unit.doctor_evidence import ENTRIES, SILENT, member, status
 from tests.unit.start_evidence import all_down, seen
-from tests.unit.workflows.repair.broken_clusters import diagnosed
 
 
 @pytest.mark.parametrize(
@@ -74,5 +71,4 @@ def test_a_stopped_member_is_a_learner_if_the_data_of_its_peer_agrees(by_peer, s
     evidence = all_down(
         seen(1, data={"learner_ids": by_peer}), seen(2, data={"learner_ids": ("2",)})
     )
-    second = matched_members(evidence)[1]
-    assert member_symptoms(second, diagnosed(evidence), Attempts()).seat is seat
+    assert member_views(evidence)[1].seat is seat

@@ -5,14 +5,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.pods.pod_faults import with_pod_faults
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.chart_pods import ChartPods
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import REPAIR, ManualTask, Repair
-from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
@@ -31,13 +29,14 @@ from tests.unit.pod_evidence import (
     reported,
     waiting,
 )
+from tests.unit.workflows.repair.broken_clusters import diagnosed
 
 CLUSTER = Cluster.at(ClientConfig(()))
 
 
 def diagnosis_of(evidence):
     findings = tuple(with_pod_faults([], evidence, evidence.pods))
-    return Diagnosis(evidence, quorum_of(evidence), findings)
+    return diagnosed(evidence, *findings)
 
 
 @pytest.mark.parametrize(
@@ -61,7 +60,7 @@ async def test_a_repair_waits_only_for_a_rollout_that_goes_on(evidence, strategy
 @pytest.mark.parametrize(("dry_run", "kind"), [(False, Repair), (True, ManualTask)])
 async def test_a_repair_does_not_give_up_on_a_pod_that_is_being_replaced(dry_run, kind):
     evidence = failing(reported(pod(2), condition=PodCondition.STOPPING))
-    diagnosis = Diagnosis(evidence, quorum_of(evidence), diagnose(evidence))
+    diagnosis = diagnosed(evidence, *diagnose(evidence))
     group = PodGroup("", (), {"status": {"currentRevision": "old", "updateRevision": "new"}})
     cluster = replace(CLUSTER, pods=Mock(group=group, kubectl=KUBECTL, pods=[Mock(pod=pod(1))]))
     run = RepairRun(Mock(), [], None, dry_run=dry_run)

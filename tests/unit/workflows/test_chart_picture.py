@@ -6,7 +6,6 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.pods.pod_faults import with_pod_faults
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -15,7 +14,6 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, ManualTask
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy, judged
-from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
@@ -24,6 +22,7 @@ from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_st
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported
+from tests.unit.workflows.repair.broken_clusters import diagnosed
 
 REJOIN = Move(Cure.REJOIN, ("m2",))
 EVIDENCE = failing(CRASHED)
@@ -45,7 +44,7 @@ def volumes(monkeypatch):
 async def step_with(volumes, copy, *options, dry_run=False, serving=SERVING):
     volumes.judged_copies = AsyncMock(return_value=judged((serving, copy)))
     findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
-    diagnosis = Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings)
+    diagnosis = diagnosed(EVIDENCE, *findings)
     cluster = replace(Cluster.at(ClientConfig(())), pods=Mock(group=PodGroup("", ())))
     run = RepairRun(Mock(), [*options], None, dry_run=dry_run)
     return (await foreign_next_step(cluster, diagnosis, run.attempts, run))[1]
@@ -89,7 +88,7 @@ def test_a_failed_rejoin_keeps_its_exit_code():
     findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
     loop = RepairLoop(RepairRun(Mock(), [], None), failure=HostFailed("m2", "m2 has not started."))
     task = ManualTask(findings[0], Remedy("Go back."))
-    error = loop.leaving_to_person(task, Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings))
+    error = loop.leaving_to_person(task, diagnosed(EVIDENCE, *findings))
     assert (error.exit_code, error.advice) == (5, "Go back.")
 
 

@@ -17,17 +17,17 @@ from etcdpilot.diagnosing.cluster_state import (
     upgrade_first,
 )
 from etcdpilot.diagnosing.faults.manager_steps import on_host, reloading, start
-from etcdpilot.diagnosing.faults.matched_members import MatchedMember, matched_members, may_vote
-from etcdpilot.diagnosing.faults.start_faults import FailedMember, entries_of, is_outsider
-from etcdpilot.diagnosing.wording.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.faults.start_faults import entries_of, is_outsider
+from etcdpilot.diagnosing.member_views import member_views
+from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.diagnosing.wording.restart_steps import with_edits
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Seat
-from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s, Rancher
@@ -40,13 +40,13 @@ LOOK_AT_ALL = Command("doctor --host HOST…")
 
 
 def data_remedy(
-    member: FailedMember, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+    member: MemberView, failed: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Fix:
     fault = member.faults[-1].fault
     first = MOUNT_FIRST if fault is StartFault.LOST_DATA else ""
     if member.entry and not member.entry.client_urls and not evidence.managed:
         return joining(member, evidence, None)  # its new ID has acknowledged nothing
-    if member.works and may_vote(member) and quorum_of(evidence).tolerance <= 0:
+    if member.works and member.may_vote and quorum_of(evidence).tolerance <= 0:
         return Fix(still_needed(member, evidence))
     forced = tuple(x.name for x in evidence.installed if is_on(x.options, "force-new-cluster"))
     if fault is StartFault.REMOVED and forced:
@@ -66,27 +66,17 @@ def data_remedy(
     if is_outsider(member, evidence):
         later = "Otherwise repair the others first. Then this says how it rejoins: " + LOOK_AGAIN
         return Fix(APART, replacement(member, evidence) if quorum_of(evidence).holds else later)
-    voters = [each for each in matched_members(evidence) if each.seat is Seat.VOTER]
-    beyond_repair = [x for x in voters if x.is_spoiled and not is_rebuildable(x, evidence)]
+    voters = [each for each in member_views(evidence) if each.seat is Seat.VOTER]
+    beyond_repair = [x for x in voters if x.is_spoiled and not can_be_rebuilt(x, evidence)]
     if 2 * len(beyond_repair) < len(voters):
         if can_be_rebuilt(member, evidence):
             return rebuilding(member, evidence)
         return Fix(first, waiting(member, failed, evidence))
-    spoiled = tuple(x.failed for x in voters if x.failed and x.failed.is_spoiled)
+    spoiled = tuple(each for each in voters if each.is_spoiled)
     return Fix(first, last_resort(member, spoiled, len(voters), evidence))
 
 
-def is_rebuildable(member: MatchedMember, evidence: ClusterEvidence) -> bool:
-    return member.failed is not None and can_be_rebuilt(member.failed, evidence)
-
-
-def is_dispensable(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """Tell whether its data may be set aside without a question."""
-    own_copies = (each for each in evidence.copies if each.place == member.location)
-    return member.has_no_write or any(may_set_aside(x, evidence.copies) for x in own_copies)
-
-
-def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def still_needed(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     """It works between its crashes."""
     save = Remedy(
         "The cluster has no quorum without it, so keep its data. Take a backup while it runs:",
@@ -117,7 +107,7 @@ def suffix(evidence: ClusterEvidence) -> str:
     return f"{evidence.now:%Y%m%dT%H%M%SZ}"
 
 
-def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def renaming(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     """The data directory itself may be a mount point, and has the right owner."""
     places = member.location.folders
     if isinstance(member.examination.data, Known):
@@ -127,7 +117,7 @@ def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     return Remedy(*(setting_aside(x, evidence.now) for x in places)).on(member.name)
 
 
-def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def stopping(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     """Also if it does not run at this moment: its manager may start it again."""
     return (
         Remedy()
@@ -136,7 +126,7 @@ def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def replacement(member: FailedMember, evidence: ClusterEvidence) -> Fix:
+def replacement(member: MemberView, evidence: ClusterEvidence) -> Fix:
     """The old ID leaves the cluster before the data is renamed, so it can never start empty."""
     name, entry = member.name, member.entry
     intro = what_the_others_have(member, evidence)
@@ -165,11 +155,11 @@ def replacement(member: FailedMember, evidence: ClusterEvidence) -> Fix:
     )
 
 
-def others_have_its_writes(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def others_have_its_writes(member: MemberView, evidence: ClusterEvidence) -> bool:
     return any(each.found_in for each in evidence.copies if each.place == member.location)
 
 
-def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str:
+def what_the_others_have(member: MemberView, evidence: ClusterEvidence) -> str:
     """If a majority lost its data and began again, this member may have the only copy."""
     if member.has_no_write:
         return "The other members have a quorum."
@@ -181,11 +171,11 @@ def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str
     )
 
 
-def adding(member: FailedMember) -> Command:
+def adding(member: MemberView) -> Command:
     return Command("member add {} {}", member.location.name, member.location.peer_urls[0])
 
 
-def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | None) -> Fix:
+def joining(member: MemberView, evidence: ClusterEvidence, change: Command | None) -> Fix:
     """`change` puts it into the member list; None if it is there already."""
     manager, name = evidence.manager_of(member.location.name), member.location.name
     if isinstance(manager, Embedded) and member.entry is None:
@@ -203,14 +193,14 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     register = "Register it as a learner:" if is_learner else "Register it again:"
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
-    is_guess = may_have_left or not is_dispensable(member, evidence)
+    is_guess = may_have_left or not member.is_dispensable(evidence.copies)
     target = target_of(member.location)
     may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
     guessed_start = [ServiceEdit(target, member.location.log.unit, is_guess=True)]
-    if (installed := installed_as(member.location, evidence)) and installed.can_rejoin_on_volume:
+    if member.installed and member.installed.can_rejoin_on_volume:
         intro = "This sets its data aside, and lets it rejoin with its present options:"
         return Fix(intro, Command("repair"), edits=[Rejoin(target, is_guess)])
-    joining_options = change_options(installed, options)
+    joining_options = change_options(member.installed, options)
     return Fix(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),
@@ -225,7 +215,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     )
 
 
-def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def can_be_rebuilt(member: MemberView, evidence: ClusterEvidence) -> bool:
     """By hand. With a cluster file or in a container, a command does that.
 
     k3s and RKE2 may open the database before etcd does, and fail if it is missing.
@@ -237,7 +227,7 @@ def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
     return is_database and bool(member.data.in_the_way) and not has_command
 
 
-def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Fix:
+def rebuilding(member: MemberView, evidence: ClusterEvidence) -> Fix:
     """The WAL, which has its votes and what it has acknowledged, stays as it is."""
     moves = (
         Command.shell("mv -nT {} {}", path, aside(path, member, evidence)).doing(Act.RESTART)
@@ -255,12 +245,12 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Fix:
     )
 
 
-def aside(path: str, member: FailedMember, evidence: ClusterEvidence) -> str:
+def aside(path: str, member: MemberView, evidence: ClusterEvidence) -> str:
     return f"{member.location.data}/member/{posixpath.basename(path)}.{suffix(evidence)}"
 
 
 def waiting(
-    member: FailedMember, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+    member: MemberView, failed: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Remedy:
     keep = "Keep its data, and do not start it empty: acknowledged writes could be lost."
     others = [x for x in failed if x is not member and not x.works]
@@ -285,7 +275,7 @@ def waiting(
 
 
 def last_resort(
-    member: FailedMember, spoiled: tuple[FailedMember, ...], voters: int, evidence: ClusterEvidence
+    member: MemberView, spoiled: tuple[MemberView, ...], voters: int, evidence: ClusterEvidence
 ) -> Advice:
     """Too few members have their data for a quorum."""
     damaged = [x for x in spoiled if x.faults[-1].fault in DAMAGES]
@@ -324,7 +314,7 @@ def last_resort(
 
 
 def by_repair(
-    member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
+    member: MemberView, spoiled: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Remedy:
     return Remedy(
         f"Without {listed(tuple(each.name for each in spoiled))}, too few members have sound data for a quorum. "
@@ -339,7 +329,7 @@ def by_repair(
     )
 
 
-def saving(member: FailedMember, evidence: ClusterEvidence) -> Command:
+def saving(member: MemberView, evidence: ClusterEvidence) -> Command:
     location = member.location
     file = f"{location.data}-{suffix(evidence)}.db"
     command = Command("recover data {} --out {}", location.data, file, selects=False)
@@ -347,7 +337,7 @@ def saving(member: FailedMember, evidence: ClusterEvidence) -> Command:
 
 
 def salvaging_by_hand(
-    member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
+    member: MemberView, spoiled: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Remedy:
     location, manager = member.location, evidence.manager_of(member.location.name)
     others = tuple(each.name for each in spoiled if each != member)

@@ -17,11 +17,9 @@ from etcdpilot.diagnosing.failed_starts.unit_remedies import (
 from etcdpilot.diagnosing.failed_starts.unmounted_disks import mount_remedy
 from etcdpilot.diagnosing.faults.manager_steps import on_host, start_steps
 from etcdpilot.diagnosing.faults.start_faults import (
-    FailedMember,
     denied_path,
     entries_of,
     failed_members,
-    is_full,
     is_unfounded,
     member_for,
 )
@@ -30,7 +28,7 @@ from etcdpilot.diagnosing.faults.unit_edits import (
 )
 from etcdpilot.diagnosing.faults.unit_faults import files_at_fault
 from etcdpilot.diagnosing.members.hosts import ways_to_free_disk
-from etcdpilot.diagnosing.wording.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.diagnosing.wording.whole_logs import read_whole_log
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
@@ -44,6 +42,7 @@ from etcdpilot.model.facts import OBSTRUCTED, Fix
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.histories import histories_of
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
@@ -52,7 +51,7 @@ OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an 
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 
 
-def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
+def remedy_for(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> Advice | Fix:
     """For a fault that is not in its data."""
     if member.examination.unmounted:
         return mount_remedy(member, evidence)
@@ -97,7 +96,7 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
 
 
 def after_failed_join(
-    crash: Crash, member: FailedMember, evidence: ClusterEvidence, manager: K0s
+    crash: Crash, member: MemberView, evidence: ClusterEvidence, manager: K0s
 ) -> Remedy:
     """k0s restarts its etcd by itself, so a way that opens is enough."""
     urls = [url for each in entries_of(evidence) for url in each.peer_urls] or member.first_peers
@@ -115,7 +114,7 @@ def after_failed_join(
     return Remedy(first, manager.after_failed_join, last)
 
 
-def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
+def repair_of(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> Advice | Fix:
     is_of_user = crash.fault is StartFault.PERMISSION or crash.failure in ("USER", "CHDIR")
     if is_of_user and (change := former_user(member, evidence)):
         return change
@@ -133,7 +132,7 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
 
 
-def rescuing(member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def rescuing(member: MemberView, evidence: ClusterEvidence) -> Advice:
     """etcd lists its directories every 30 seconds, and exits if one is gone."""
     seen = member.examination
     resume = Command.shell("{}", seen.resume) if seen.resume else None
@@ -149,7 +148,7 @@ def rescuing(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     )
 
 
-def rescuing_without_login(member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def rescuing_without_login(member: MemberView, evidence: ClusterEvidence) -> Advice:
     """Advise how to save the data that only a process has, which refuses our login or TLS."""
     warning = (
         "Do not restart it. It refuses etcdpilot, so it may be a second cluster with other keys."
@@ -172,20 +171,20 @@ def rescuing_without_login(member: FailedMember, evidence: ClusterEvidence) -> A
     )
 
 
-def copying_database(member: FailedMember) -> Remedy:
+def copying_database(member: MemberView) -> Remedy:
     return Remedy(
         f"{on_host(member)}, first copy its database, which may lack the last writes:",
         Command.shell("cp {} rescued.db", member.examination.open_database).doing(Act.COPY),
     )
 
 
-def on_deleted_files(evidence: ClusterEvidence) -> list[FailedMember]:
+def on_deleted_files(evidence: ClusterEvidence) -> list[MemberView]:
     """Return the members that work, although their database or WAL was deleted."""
     working = (each for each in failed_members(evidence) if each.works)
     return [x for x in working if x.examination.is_detached and not x.examination.displaced]
 
 
-def rescuing_in_turn(member: FailedMember, evidence: ClusterEvidence) -> Fix:
+def rescuing_in_turn(member: MemberView, evidence: ClusterEvidence) -> Fix:
     """Advise on a member that works on deleted files, or let it wait for another such member.
 
     One backup has the keys of all members with one history, and only one may stop at a time.
@@ -199,13 +198,13 @@ def rescuing_in_turn(member: FailedMember, evidence: ClusterEvidence) -> Fix:
     return Fix("Do not restart it.", saving(member, evidence), reattaching(member, evidence))
 
 
-def backup_name(member: FailedMember, evidence: ClusterEvidence) -> str:
+def backup_name(member: MemberView, evidence: ClusterEvidence) -> str:
     """Return a name that the steps for the next member do not need: no backup is overwritten."""
     has_next = len(on_deleted_files(evidence)) > 1
     return f"before-repair-{member.name}.db" if has_next else "before-repair.db"
 
 
-def saving(member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def saving(member: MemberView, evidence: ClusterEvidence) -> Advice:
     """Advise the copy first: it is quick, and works with every release."""
     file = backup_name(member, evidence)
     if not member.examination.open_database:
@@ -223,7 +222,7 @@ def saving(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     return Remedy(DEADLINE, copying_database(member), then, convert)
 
 
-def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def can_send_snapshot(member: MemberView, evidence: ClusterEvidence) -> bool:
     asked = member_for(member.location, evidence)
     if asked is None or not isinstance(asked.status, Known):
         return False
@@ -233,7 +232,7 @@ def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
         return False
 
 
-def with_new_files(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def with_new_files(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     """Advise how a member that runs on deleted files gets data on its disk again.
 
     It can rejoin only if whichever member leads can send it a snapshot.
@@ -263,7 +262,7 @@ def with_new_files(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def reattaching(member: FailedMember, evidence: ClusterEvidence) -> Advice:
+def reattaching(member: MemberView, evidence: ClusterEvidence) -> Advice:
     if not member.examination.displaced:
         return with_new_files(member, evidence)
     pid, database = member.examination.displaced
@@ -277,13 +276,13 @@ def reattaching(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     )
 
 
-def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
+def host_repair(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> Advice | Fix:
     location, there = member.location, on_host(member)
     match crash.fault:
         case StartFault.PERMISSION:
             return location.way_to_permit or permitting(crash, member)
         case StartFault.DISK_FULL if (
-            is_full(member.examination) or member.examination.free_bytes is None
+            member.examination.is_disk_full or member.examination.free_bytes is None
         ):
             return Fix(
                 f"{there}, free space on this disk, or enlarge it. Keep {location.database} and the WAL.",
@@ -342,7 +341,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             )
 
 
-def permitting(crash: Crash, member: FailedMember) -> Advice | Fix:
+def permitting(crash: Crash, member: MemberView) -> Advice | Fix:
     location, there = member.location, on_host(member)
     target, user, path = target_of(location), location.user or "etcd", denied_path(crash)
     if location.log.container:  # its log has the paths inside
@@ -372,13 +371,13 @@ def permitting(crash: Crash, member: FailedMember) -> Advice | Fix:
     )
 
 
-def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidence) -> Fix:
+def for_missing_address(old: str, member: MemberView, evidence: ClusterEvidence) -> Fix:
     """Advise on an address that the machine lacks. k3s and the like issue their certificates."""
     manager = evidence.manager_of(member.location.name)
     if not isinstance(manager, Embedded):
         change = readdressing(old, member, evidence)
         return Fix(change, "With TLS, its certificates need the new address too.")
-    installed = installed_as(member.location, evidence)
+    installed = member.installed
     addresses = tuple(sorted(installed.seen.addresses)) if installed else ()
     return Fix(
         f"{on_host(member)}, bring back the address {old}, or set {manager.address_setting} to an address of the machine.",
@@ -386,12 +385,12 @@ def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidenc
     )
 
 
-def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
+def readdressing(old: str, member: MemberView, evidence: ClusterEvidence) -> Advice | Fix:
     """Replace an address that its machine lacks. The one at which it was reached is a guess."""
     options, new = member.location.options, member.location.host
     names = [name for name, urls in options.items() if f"//{old}:" in urls]
     if names and re.fullmatch(r"[\d.]+", new) and new != old:
         changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
-        return change_options(installed_as(member.location, evidence), changes, is_guess=True)
+        return change_options(member.installed, changes, is_guess=True)
     places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"
     return f"{on_host(member)}, replace {old} with an address of the machine in {places}."

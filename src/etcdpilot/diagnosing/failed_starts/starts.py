@@ -20,13 +20,12 @@ from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
 from etcdpilot.diagnosing.faults.manager_steps import on_host, reloading, start, start_steps
 from etcdpilot.diagnosing.faults.skipped_releases import skipped_releases
 from etcdpilot.diagnosing.faults.start_faults import (
-    FailedMember,
     failed_members,
     is_failed_join,
     is_unfounded,
     now_present,
 )
-from etcdpilot.diagnosing.wording.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.wording.option_edits import change_options, target_of
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Act, Advice, Command
 from etcdpilot.model.code_names import (
@@ -44,6 +43,7 @@ from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.embedded_etcd import K0s
@@ -136,18 +136,18 @@ def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Fi
     return found
 
 
-def severity_of(member: FailedMember, evidence: ClusterEvidence) -> Severity:
+def severity_of(member: MemberView, evidence: ClusterEvidence) -> Severity:
     has_margin = quorum_of(evidence).tolerance > 0 or member.entry is None or member.works
     return Severity.ERROR if member.is_supported and has_margin else Severity.CRITICAL
 
 
-def is_out_of_sight(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def is_out_of_sight(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether it has served, and only our own handshakes are known to fail."""
     return member.log.has_served and {x.signs.refuses_tls for x in evidence.members} == {True}
 
 
 def finding(
-    member: FailedMember, crash: Crash, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+    member: MemberView, crash: Crash, failed: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Finding:
     state = (
         "does not work"
@@ -188,7 +188,7 @@ def finding(
 
 
 def advice_for(
-    member: FailedMember, crash: Crash, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+    member: MemberView, crash: Crash, failed: tuple[MemberView, ...], evidence: ClusterEvidence
 ) -> Advice | Fix:
     """Advise how to correct a fault, or first how to save data that only the process has."""
     if crash.fault.spoils_data:
@@ -205,14 +205,14 @@ def advice_for(
     return remedy_for(crash, member, evidence)
 
 
-def is_unconfirmed(crash: Crash, member: FailedMember) -> bool:
+def is_unconfirmed(crash: Crash, member: MemberView) -> bool:
     """Tell whether the probe has failed that could show this cause to be gone."""
     if crash.fault is StartFault.PORT:
         return member.examination.listeners is None and not member.location.log.container
     return crash.fault.spoils_data and isinstance(member.examination.data, Unknown)
 
 
-def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
+def drift_behind(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> str:
     """Name a value that differs from the cluster file, if etcd has failed with that very value."""
     for name, option, present, wanted in evidence.desired.drift if evidence.desired else ():
         places = {x.rpartition("//")[2] for x in set(present.split(",")) - set(wanted.split(","))}
@@ -221,7 +221,7 @@ def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) 
     return ""
 
 
-def why_stopped(member: FailedMember, evidence: ClusterEvidence) -> str:
+def why_stopped(member: MemberView, evidence: ClusterEvidence) -> str:
     """Say why a member without a fault does not run."""
     if manager := member.examination.idle_manager:
         return f"{manager.name} is {manager.state}"
@@ -240,7 +240,7 @@ def why_stopped(member: FailedMember, evidence: ClusterEvidence) -> str:
     return "it was stopped" if member.log.was_stopped else NOT_RUNNING
 
 
-def plain_start(member: FailedMember, evidence: ClusterEvidence) -> Fix:
+def plain_start(member: MemberView, evidence: ClusterEvidence) -> Fix:
     """Advise to start a member as it is, and first its manager if that does not run."""
     steps, manager = start_steps(member, evidence), member.examination.idle_manager
     remedy = Fix(f"{on_host(member)}, start it:", steps, edits=service_edits(member))
@@ -251,7 +251,7 @@ def plain_start(member: FailedMember, evidence: ClusterEvidence) -> Fix:
     return remedy
 
 
-def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
+def only_stopped(member: MemberView, evidence: ClusterEvidence) -> Finding:
     """Nothing shows that a start would fail."""
     how, remedy = why_stopped(member, evidence), plain_start(member, evidence)
     data = "No damage was found in its data."
@@ -271,9 +271,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         remedy = joining(member, evidence, None) if is_new else careful
     if is_on(member.location.options, "force-new-cluster"):
         warning = "First remove `force-new-cluster`. With it, the member leaves the others."
-        removal = change_options(
-            installed_as(member.location, evidence), {"force-new-cluster": None}
-        )
+        removal = change_options(member.installed, {"force-new-cluster": None})
         remedy = Fix(warning, removal, reloading(member), remedy)
     reason = member.location.obstacle or how
     what, severity = f"The member is down: {reason}.", severity_of(member, evidence)
@@ -281,11 +279,11 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     return replace(finding.with_fix(remedy), lacks_cause=reason is NOT_RUNNING)
 
 
-def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
+def suspended(member: MemberView, evidence: ClusterEvidence) -> Finding:
     resume = Command.shell("{}", member.examination.resume)
     edits = service_edits(member)
     how = "container is paused" if "unpause" in resume.words else "process is suspended"
-    installed = installed_as(member.location, evidence)
+    installed = member.installed
     engine = installed.engine if installed else None
     if engine and engine.allows_repair:
         kill = Command.shell("{} kill {}", engine.program, engine.container).doing(Act.STOP)

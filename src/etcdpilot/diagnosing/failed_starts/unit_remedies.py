@@ -5,7 +5,6 @@ import re
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.faults.manager_steps import on_host
-from etcdpilot.diagnosing.faults.start_faults import FailedMember
 from etcdpilot.diagnosing.faults.unit_edits import (
     Directive,
     directives,
@@ -13,7 +12,7 @@ from etcdpilot.diagnosing.faults.unit_edits import (
     set_directive,
     suspects,
 )
-from etcdpilot.diagnosing.wording.option_edits import installed_as, target_of
+from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.edits import (
     AccessEdit,
@@ -22,6 +21,7 @@ from etcdpilot.model.edits import (
 )
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.starts import BadFile, Crash
 from etcdpilot.rendering.unit_quoting import optional_path
 
@@ -33,7 +33,7 @@ TASKS = {
 SHARED_FILES = ("ExecStart", "trusted-ca-file", "peer-trusted-ca-file")
 
 
-def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[ServiceEdit]:
+def service_edits(member: MemberView, *, unmasks: bool = False) -> list[ServiceEdit]:
     """Starting is a guess if its data was not seen: an empty member must not vote again.
 
     So is unmasking, because somebody wanted the member to stay down.
@@ -45,7 +45,7 @@ def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[Servic
     return [edit] if unit.endswith(".service") or member.location.log.container else []
 
 
-def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
+def unit_repair(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> Advice | Fix:
     seen, failure, unit = member.examination, failure_of(crash), member.location.log.unit
     culprit = next(iter(suspects(crash, seen)), None)
     name = culprit.line["name"] if culprit else ""
@@ -85,7 +85,7 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
 
 
 def dependency_repair(
-    culprit: Directive | None, member: FailedMember, evidence: ClusterEvidence
+    culprit: Directive | None, member: MemberView, evidence: ClusterEvidence
 ) -> Fix:
     """Offer to do without units that do not exist. No drop-in can remove a dependency."""
     intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
@@ -100,9 +100,9 @@ def dependency_repair(
     return repair if rest == units else Fix(repair, "If it does not need that unit:", edit)
 
 
-def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Fix | None:
+def new_binary(member: MemberView, evidence: ClusterEvidence) -> Fix | None:
     """Advise the release that it has last run. A missing directory may be a disk, or a typo."""
-    installed = installed_as(member.location, evidence)
+    installed = member.installed
     folder, name = posixpath.split(installed.program if installed else "")
     if name != "etcd" or all(each.path != folder for each in member.examination.used_files):
         return None
@@ -111,7 +111,7 @@ def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Fix | None:
     return Fix(BinaryEdit(target_of(member.location), f"{folder}/{name}", release))
 
 
-def former_user(member: FailedMember, evidence: ClusterEvidence) -> Fix | None:
+def former_user(member: MemberView, evidence: ClusterEvidence) -> Fix | None:
     """Advise the owner of its data as `User`, if the unit has changed later than the data."""
     seen = member.examination
     owners = {each.owner for each in seen.files}
@@ -126,7 +126,7 @@ def former_user(member: FailedMember, evidence: ClusterEvidence) -> Fix | None:
     return set_directive(seen, "User", owner, line)
 
 
-def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) -> Advice | Fix:
+def file_repair(file: BadFile, member: MemberView, evidence: ClusterEvidence) -> Advice | Fix:
     target, user = target_of(member.location), member.location.user
     if file.barrier and file.barrier.path != file.path:
         is_far = file.barrier.path != posixpath.dirname(file.path)
@@ -163,5 +163,5 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
     return f"{on_host(member)}, {file.path}: {task}, or correct its path."
 
 
-def data_folders(member: FailedMember) -> list[str]:
+def data_folders(member: MemberView) -> list[str]:
     return [member.location.data, *filter(None, [member.location.options.get("wal-dir")])]

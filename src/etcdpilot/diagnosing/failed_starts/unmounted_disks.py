@@ -9,9 +9,10 @@ from collections.abc import Sequence
 
 from etcdpilot.diagnosing.failed_starts.data_remedies import stopping
 from etcdpilot.diagnosing.faults.manager_steps import on_host
-from etcdpilot.diagnosing.faults.start_faults import FailedMember, failed_members
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.sentences import listed
 
 ELSEWHERE = "/run/etcd-disk"
@@ -21,7 +22,7 @@ IF_GONE = "If the disk is gone for good, remove its line in /etc/fstab or its mo
 STOP_SECONDS = 120  # the kubelet takes up to a minute
 
 
-def mount_remedy(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+def mount_remedy(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     """Advise a plain mount only if it hides the data of no member."""
     place = member.examination.unmounted
     covered = [
@@ -46,23 +47,21 @@ def mount_remedy(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def mount_elsewhere(member: FailedMember) -> Command:
+def mount_elsewhere(member: MemberView) -> Command:
     disk = member.examination.declared_disk
     mount = Command.shell("mkdir -p {} && mount", ELSEWHERE)
     mount = mount.option("-t", disk.kind).option("-o", disk.options)
     return mount.plus("{} {}", disk.source or Placeholder("DEVICE"), ELSEWHERE)
 
 
-def mount_in_place(member: FailedMember) -> Command:
+def mount_in_place(member: MemberView) -> Command:
     """`mount` knows only fstab. systemctl finds a mount unit by its path."""
     if member.examination.declared_disk.is_unit:
         return Command.shell("systemctl start {}", member.examination.unmounted)
     return Command.shell("mount {}", member.examination.unmounted)
 
 
-def with_stops(
-    test: Command, members: Sequence[FailedMember], evidence: ClusterEvidence
-) -> Command:
+def with_stops(test: Command, members: Sequence[MemberView], evidence: ClusterEvidence) -> Command:
     """Stop the members if the test passes. With a cluster file, our own command has done that."""
     if evidence.managed:
         return test
@@ -73,7 +72,7 @@ def with_stops(
     return test
 
 
-def move_to_disk(members: Sequence[FailedMember], evidence: ClusterEvidence) -> Remedy:
+def move_to_disk(members: Sequence[MemberView], evidence: ClusterEvidence) -> Remedy:
     """Copy all that the mount will hide, such as certificates too, once etcd has freed its lock."""
     first, is_alone = members[0], len(members) == 1
     place = first.examination.unmounted
@@ -98,7 +97,7 @@ def move_to_disk(members: Sequence[FailedMember], evidence: ClusterEvidence) -> 
     )
 
 
-def switch_to_disk(members: Sequence[FailedMember], evidence: ClusterEvidence) -> Remedy:
+def switch_to_disk(members: Sequence[MemberView], evidence: ClusterEvidence) -> Remedy:
     """Start no member: the history on the disks must not meet the one that is served now."""
     switch = with_stops(HAS_DATA, members, evidence).plus("&& umount {}", ELSEWHERE)
     return Remedy(

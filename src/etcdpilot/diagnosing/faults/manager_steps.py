@@ -18,15 +18,15 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
 
 if TYPE_CHECKING:
-    from etcdpilot.diagnosing.faults.start_faults import FailedMember
+    from etcdpilot.model.reports.member_view import MemberView
 
 
-def on_host(member: FailedMember) -> str:
+def on_host(member: MemberView) -> str:
     return f"On {member.location.host}" if member.location.host else "On this machine"
 
 
 def start_steps(
-    member: FailedMember,
+    member: MemberView,
     evidence: ClusterEvidence,
     edits: Sequence[MemberEdit] = (),
     *,
@@ -57,7 +57,7 @@ def start_steps(
     return Fix(steps, ailment=OBSTRUCTED if evidence.managed else None)
 
 
-def unit_start(member: FailedMember, evidence: ClusterEvidence, *, is_edited: bool) -> Remedy:
+def unit_start(member: MemberView, evidence: ClusterEvidence, *, is_edited: bool) -> Remedy:
     """Word a start under systemd, which may have given up on the unit, or have its old files."""
     unit = member.examination.unit
     reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
@@ -70,7 +70,7 @@ def unit_start(member: FailedMember, evidence: ClusterEvidence, *, is_edited: bo
     )
 
 
-def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
+def start(member: MemberView, evidence: ClusterEvidence) -> Command:
     """Return the command that starts a member. Without a quorum, a plain start would not return."""
     from etcdpilot.model.spec.embedded_etcd import K3s, Rancher  # `status` has to be quick
 
@@ -85,6 +85,6 @@ def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
     return manager.start
 
 
-def reloading(member: FailedMember) -> Command | None:
+def reloading(member: MemberView) -> Command | None:
     is_unit = member.location.where.endswith(".service")
     return Command.shell("systemctl daemon-reload") if is_unit else None

@@ -3,16 +3,14 @@
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, statuses_of
-from etcdpilot.diagnosing.faults.start_faults import FailedMember
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.sentences import listed
 
 
-def skipped_releases(
-    failed: Sequence[FailedMember], evidence: ClusterEvidence
-) -> Iterator[Finding]:
+def skipped_releases(failed: Sequence[MemberView], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Compare the members that run or crash. The log of a stopped one may be outdated."""
     versions = {x.name: x.log.version for x in failed if x.examination.runs or x.faults}
     versions |= {name: each.version for name, each in statuses_of(evidence).items()}

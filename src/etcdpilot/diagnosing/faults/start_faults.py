@@ -9,8 +9,6 @@ import stat
 from collections.abc import Iterator
 from copy import replace
 
-from msgspec import Struct
-
 from etcdpilot.diagnosing.cluster_state import (
     metrics_of,
     quorum_of,
@@ -31,14 +29,13 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.member_view import NOT_READ, HostAccess, MemberView
 from etcdpilot.model.reports.starts import (
     DAMAGES,
     LATER,
     Crash,
-    DataReport,
-    ListedFile,
-    LogReport,
     MemberLocation,
     Probe,
     StartEvidence,
@@ -47,122 +44,10 @@ from etcdpilot.model.reports.starts import (
 from etcdpilot.model.sentences import listed as in_words
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.units import size
 
-WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
 BEFORE_SERVING = (StartFault.PORT, StartFault.OPTION, StartFault.CERTIFICATE, StartFault.RELEASE)
-NOT_READ = DataReport()
-OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them
-
-
-class FailedMember(Struct, frozen=True):
-    """Holds the verdict on a member that does not work or has just started, with its evidence.
-
-    `faults` has what must be repaired, in this order. `is_supported`: the other members are known
-    to have a quorum. That does not prove that they have its writes.
-    """
-
-    name: str
-    examination: StartEvidence
-    entry: MemberEntry | None
-    is_supported: bool
-    works: bool
-    faults: tuple[Crash, ...] = ()
-    loop: Crash | None = None  # how its runs end, if it is crash-looping
-    # It runs on deleted files, refuses us, and may be a second cluster.
-    hides_only_copy: bool = False
-
-    @property
-    def location(self) -> MemberLocation:
-        """Return where the member's data, log and options are."""
-        return self.examination.location
-
-    @property
-    def data(self) -> DataReport:
-        """Return what its data directory shows, or an empty report if that was not read."""
-        return self.examination.data.value if isinstance(self.examination.data, Known) else NOT_READ
-
-    @property
-    def log(self) -> LogReport:
-        """Return what the end of its log shows, or an empty report if that was not read."""
-        return (
-            self.examination.log.value if isinstance(self.examination.log, Known) else LogReport()
-        )
-
-    @property
-    def failure(self) -> Crash | None:
-        """Return how it has last failed. If it works now, only a repeated failure counts."""
-        crash = self.log.repeated if self.works else last_failure(self.examination, self.log)
-        return crash or self.loop
-
-    @property
-    def changed_file(self) -> str:
-        """Name a file whose change since its last failure may have cured that, or return ""."""
-        crash = self.failure
-        if crash is None or files_at_fault(crash, self.examination):
-            return ""
-        if self.examination.has_pending_edit and not (self.works or crash.fault.spoils_data):
-            return "its file of supervisord"
-        return changed_since(crash, self.examination, self.log)
-
-    @property
-    def is_empty(self) -> bool:
-        """Tell whether its data directory was read, and has neither a WAL nor damaged files."""
-        return isinstance(self.examination.data, Known) and not (
-            self.data.has_wal or self.data.damage
-        )
-
-    @property
-    def has_no_write(self) -> bool:
-        """Tell whether its data was read, and no client has ever written to it."""
-        return isinstance(self.examination.data, Known) and self.data.has_no_write
-
-    @property
-    def must_keep_running(self) -> bool:
-        """Tell whether only its process still has its data, so that a stop could lose writes.
-
-        A quorum can do without the deleted data of a member that takes no part.
-        """
-        is_spare = self.is_supported and not (self.works or self.examination.displaced)
-        return self.hides_only_copy or (self.examination.is_detached and not is_spare)
-
-    @property
-    def is_spoiled(self) -> bool:
-        """Tell whether one of its faults keeps it from going on with the data that it has."""
-        return any(fault.fault.spoils_data for fault in self.faults)
-
-    @property
-    def stored_urls(self) -> tuple[str, ...]:
-        """Return its own peer URLs in the member list of its data."""
-        own = (x.peer_urls for x in self.data.stored if as_hex(x.id) == self.data.member_id)
-        return next(own, ())
-
-    @property
-    def first_peers(self) -> list[str]:
-        """Return the peer URLs in its option `initial-cluster`."""
-        return re.findall(r"=(\w+://[^,\s]+)", self.location.options.get("initial-cluster", ""))
-
-    @property
-    def foreign_files(self) -> tuple[ListedFile, ...]:
-        """Return the files and directories of its data that its user probably may not write."""
-        unusable = []
-        for file in self.examination.files:
-            is_opened = stat.S_ISDIR(file.mode) or file.path.endswith(OPENED)
-            if not is_opened or file.path.endswith("/lost+found"):
-                continue
-            if not is_usable(file, self.examination.uid):
-                unusable.append(file)
-        return tuple(unusable)
-
-
-def is_usable(file: ListedFile, uid: int) -> bool:
-    """Tell whether the user with this uid may read and write the file, by its owner and mode.
-
-    The user's groups are not known, so they get the benefit of the doubt.
-    """
-    needed = 0o7 if stat.S_ISDIR(file.mode) else 0o6
-    modes = (file.mode >> 6,) if file.uid == uid else (file.mode >> 3, file.mode)
-    return not uid or any(each & needed == needed for each in modes)
 
 
 def member_for(
@@ -211,40 +96,81 @@ def running_name(member: InstalledMember, evidence: ClusterEvidence) -> str:
     return on_host[0] if is_only_one and on_host[0] else member.name
 
 
-def failed_members(evidence: ClusterEvidence) -> tuple[FailedMember, ...]:
-    """Return each member whose log and data were examined, with the faults that they show."""
+def view_of(
+    name: str,
+    member: MemberEvidence | None,
+    installed: InstalledMember | None,
+    evidence: ClusterEvidence,
+) -> MemberView:
+    """Join the answers of a member with its files. One that nobody has asked counts as down."""
+    entry = member.entry if member else None
+    return MemberView(
+        name,
+        Seat.LEARNER if entry and entry.is_learner else Seat.VOTER,
+        standing(member, evidence) if member else Standing.DOWN,
+        member,
+        entry.peer_urls if entry else (),
+        host=HostAccess.READ if installed else HostAccess.UNREAD,
+        installed=installed,
+    )
+
+
+def failed_members(evidence: ClusterEvidence) -> tuple[MemberView, ...]:
+    """Return each member whose log and data were examined, with the faults that they show.
+
+    One that no member list has is a voter, unless it is known to be out.
+    """
     members = []
     for examination in evidence.starts:
         member = failed_member(examination, evidence)
-        members.append(replace(member, faults=tuple(faults_of(member, evidence))))
+        member = replace(member, faults=tuple(faults_of(member, evidence)))
+        is_out = member.is_supported or is_outsider(member, evidence) or not member.may_vote
+        if member.entry is None and is_out:
+            member = replace(member, seat=Seat.OUT)
+        members.append(member)
     return tuple(members)
 
 
-def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> FailedMember:
-    """Match an examined etcd with the member list, and decide whether it works or crash-loops.
+def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> MemberView:
+    """Match an examined etcd with the member list, and decide how it fails or crash-loops.
 
     It also notes whether the others have a quorum. The faults are not filled in yet.
     """
+    location = examination.location
     own_id = examination.data.value.member_id if isinstance(examination.data, Known) else ""
-    member = member_for(examination.location, evidence, own_id)
-    works = member is not None and bool(standing(member, evidence).works)
-    if examination.runs is False and member is not None and standing(member, evidence).runs_in_vain:
+    member = member_for(location, evidence, own_id)
+    name = member.name if member and member.entry and member.entry.name else location.name
+    view = view_of(name, member, installed_as(location, evidence), evidence)
+    if examination.runs is False and view.standing.runs_in_vain:
         examination = replace(examination, runs=None)  # its process was not recognised
-    entry = member.entry if member else None
-    name = member.name if member and entry and entry.name else examination.location.name
-    failed = FailedMember(name, examination, entry, is_supported=False, works=works)
-    if examination.is_detached and member in serving_apart(evidence):
-        failed = replace(failed, hides_only_copy=True)
-    is_ours = entry is not None or names_listed_peer(failed, evidence)
-    is_ours |= failed.is_empty and is_outsider(failed, evidence)  # a founder names only itself
+    view = replace(view, examination=examination)
+    is_ours = view.entry is not None or names_listed_peer(view, evidence)
+    is_ours |= view.is_empty and is_outsider(view, evidence)  # a founder names only itself
     # The kubelet starts a stopped member again. Another one may have been stopped on purpose.
-    comes_back = bool(evidence.manager.stopped_by) and not examination.location.obstacle
-    is_recent = has_run_less(LAST_HOUR, member, evidence) if works else comes_back
-    loop = failed.log.cut_short if is_recent and examination.restarts >= MANY_RESTARTS else None
-    return replace(failed, is_supported=is_ours and quorum_of(evidence).holds, loop=loop)
+    comes_back = bool(evidence.manager.stopped_by) and not location.obstacle
+    is_recent = has_run_less(LAST_HOUR, member, evidence) if view.works else comes_back
+    loop = view.log.cut_short if is_recent and examination.restarts >= MANY_RESTARTS else None
+    failure = (view.log.repeated if view.works else last_failure(examination, view.log)) or loop
+    return replace(
+        view,
+        failure=failure,
+        changed_file=file_changed_after(failure, view),
+        loop=loop,
+        is_supported=is_ours and quorum_of(evidence).holds,
+        hides_only_copy=examination.is_detached and member in serving_apart(evidence),
+    )
 
 
-def names_listed_peer(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def file_changed_after(crash: Crash | None, member: MemberView) -> str:
+    """Name a file whose change since this failure may have cured it, or return ""."""
+    if crash is None or files_at_fault(crash, member.examination):
+        return ""
+    if member.examination.has_pending_edit and not (member.works or crash.fault.spoils_data):
+        return "its file of supervisord"
+    return changed_since(crash, member.examination, member.log)
+
+
+def names_listed_peer(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether its options or its data name another member that the member list has too."""
     peer_urls = set(member.first_peers)
     for _, _, urls in member.data.members:
@@ -259,7 +185,7 @@ def has_run_less(seconds: float, member: MemberEvidence | None, evidence: Cluste
     return metrics is not None and evidence.now.timestamp() - metrics.started < seconds
 
 
-def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def is_outsider(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether there is a member list, and it lacks this member.
 
     The list does not count if another etcd has taken the member's ports: it may be that one's.
@@ -286,7 +212,7 @@ def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
     return evidence.entries.value if isinstance(evidence.entries, Known) else ()
 
 
-def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash]:
+def faults_of(member: MemberView, evidence: ClusterEvidence) -> Iterator[Crash]:
     """Yield a member's faults: at most one of its surroundings, then at most one of its data.
 
     A member that works, or whose disk is not mounted, has at most one in all.
@@ -321,7 +247,7 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
     yield from filter(None, (of_surroundings, of_data))
 
 
-def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+def logged_fault(member: MemberView, evidence: ClusterEvidence) -> Crash | None:
     """Return the member's last logged failure, unless observations show that its cause is gone.
 
     This is the one place where an observation outranks the line with which a member has failed.
@@ -355,12 +281,12 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
     )
 
 
-def now_present(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
+def now_present(crash: Crash, member: MemberView, evidence: ClusterEvidence) -> str:
     """Name the address or host name that the log misses, if its host has that now.
 
     At a boot, the network can come after etcd. A unit with a network of its own never gets it.
     """
-    examination, installed = member.examination, installed_as(member.location, evidence)
+    examination, installed = member.examination, member.installed
     subject = "".join(crash.values[:1])
     if directives(examination, ["PrivateNetwork", "NetworkNamespacePath"]):
         return ""
@@ -372,7 +298,7 @@ def now_present(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
     return ""
 
 
-def has_got_further(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def has_got_further(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether the member's present process has given us its status, and logged no failure."""
     answering, started = member_for(member.location, evidence), member.examination.started
     if (
@@ -411,14 +337,14 @@ def explained_join_failure(crash: Crash, evidence: ClusterEvidence) -> Crash:
     )
 
 
-def is_failed_join(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def is_failed_join(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether k3s or the like has added it as a member, and it has never taken part."""
     is_awaited = member.entry is not None and not member.entry.client_urls
     cannot_join = any(fault.entry.endswith("nobody-to-join") for fault in member.faults)
     return isinstance(evidence.manager, Embedded) and (is_awaited or cannot_join)
 
 
-def explained_fault(crash: Crash, member: FailedMember) -> Crash:
+def explained_fault(crash: Crash, member: MemberView) -> Crash:
     """Make a crash more exact with what the host shows now, such as the file or port at fault."""
     examination, sentence = member.examination, crash.sentence
     if (named := with_culprits(crash, examination)) != crash:
@@ -431,7 +357,7 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
         sentence = wrong_owner(member) or permission_denied_text(crash, member.location)
     elif crash.fault is StartFault.DISK_FULL and examination.free_bytes is not None:
         left = "no inodes" if examination.free_inodes == 0 else size(examination.free_bytes)
-        sentence = f"the disk of {member.location.data} {'is' if is_full(examination) else 'was'} full, and has {left} left"
+        sentence = f"the disk of {member.location.data} {'is' if examination.is_disk_full else 'was'} full, and has {left} left"
     elif crash.fault is StartFault.PORT and (taken := port_holder(crash, examination)):
         sentence = f"its port is in use: {taken[1] or 'another program'} listens on {taken[0]}"
     elif crash.fault is StartFault.DISK_FAILS and examination.is_read_only:
@@ -466,14 +392,14 @@ def denied_path(crash: Crash) -> str:
     return match[1] if match else ""
 
 
-def not_added(member: FailedMember) -> str:
+def not_added(member: MemberView) -> str:
     """Return the sentence that this member's peer URL is not in the member list."""
     return (
         f"it was not added to the cluster: {member.location.peer_urls[0]} is not in the member list"
     )
 
 
-def unlogged_fault(member: FailedMember) -> Crash | None:
+def unlogged_fault(member: MemberView) -> Crash | None:
     """Return what will keep a stopped member from starting, although its log shows no failure.
 
     That is a wrong owner, a read-only or full disk, a port in use, or a missing `member add`.
@@ -493,7 +419,7 @@ def unlogged_fault(member: FailedMember) -> Crash | None:
     return None
 
 
-def fault_while_running(member: FailedMember) -> Crash | None:
+def fault_while_running(member: MemberView) -> Crash | None:
     """Return a fault of a running member's data: it is deleted, hidden, read-only, or not its own.
 
     Owners count only under systemd, which shows the files of a dynamic user as nobody's.
@@ -517,17 +443,7 @@ def fault_while_running(member: FailedMember) -> Crash | None:
     return Crash("", StartFault.PERMISSION, sentence) if sentence else None
 
 
-def is_full(examination: StartEvidence) -> bool:
-    """Tell whether the member's disk has no inodes left, or no room for another WAL file.
-
-    A file that was prepared for the WAL counts as room, because etcd uses it again.
-    """
-    prepared = sum(file.size for file in examination.files if file.path.endswith(".tmp"))
-    is_small = examination.free_bytes is not None and examination.free_bytes + prepared < WAL_FILE
-    return is_small or examination.free_inodes == 0 or examination.free_bytes == 0
-
-
-def wrong_owner(member: FailedMember) -> str:
+def wrong_owner(member: MemberView) -> str:
     """Describe the first data file that the member's user may not write. Empty if there is none."""
     for file in member.foreign_files:
         if file.uid == member.examination.uid:
@@ -548,7 +464,7 @@ def port_holder(crash: Crash, examination: StartEvidence) -> tuple[str, str] | N
     return None
 
 
-def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+def data_fault(member: MemberView, evidence: ClusterEvidence) -> Crash | None:
     """Return why the member's data is unusable: foreign, of a removed member, damaged, or lost."""
     if sentence := foreign_data(member, evidence):
         return Crash("", StartFault.FOREIGN_DATA, sentence)
@@ -577,13 +493,13 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
     return None
 
 
-def lost_data(member: FailedMember) -> Crash:
+def lost_data(member: MemberView) -> Crash:
     """Return the fault of a member whose data directory has never held a write."""
     sentence = f"it has lost its data, and {member.location.data} is empty or missing"
     return Crash("", StartFault.LOST_DATA, sentence)
 
 
-def stored_entry(member: FailedMember, evidence: ClusterEvidence) -> MemberEntry | None:
+def stored_entry(member: MemberView, evidence: ClusterEvidence) -> MemberEntry | None:
     """Return a member's entry by its peer URL: in the member list, or else in the newest data.
 
     Without a quorum, nobody can log in to get that list. Data without a write says nothing.
@@ -595,7 +511,7 @@ def stored_entry(member: FailedMember, evidence: ClusterEvidence) -> MemberEntry
     return next((each for each in newest.stored if each.is_at(member.location.peer_urls)), None)
 
 
-def is_emptied_voter(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def is_emptied_voter(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether a member that has run in the cluster has since started empty, under another ID.
 
     Its options lead to the ID of its first start, which a rejoin or a rebuild has replaced.
@@ -606,7 +522,7 @@ def is_emptied_voter(member: FailedMember, evidence: ClusterEvidence) -> bool:
     return member.data.member_id not in ("", as_hex(entry.id))
 
 
-def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
+def foreign_data(member: MemberView, evidence: ClusterEvidence) -> str:
     """Say whose data the member has, if that is another cluster's or member's. Otherwise "".
 
     The WAL begins with the IDs of its member and of its cluster.
@@ -640,7 +556,7 @@ def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
     return ""
 
 
-def cluster_id_mismatch(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+def cluster_id_mismatch(member: MemberView, evidence: ClusterEvidence) -> Crash | None:
     """Return the fault that a running member logs a cluster ID mismatch with a peer, or None.
 
     Both sides log that, whichever is at fault. So it counts only if nothing else can tell: without

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, examination_of, quorum_of, statuses_of
 from etcdpilot.diagnosing.faults.manager_steps import on_host
-from etcdpilot.diagnosing.faults.start_faults import FailedMember, entries_of, failed_members
+from etcdpilot.diagnosing.faults.start_faults import entries_of, failed_members
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
@@ -20,6 +20,7 @@ from etcdpilot.model.etcd.space import quota_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.room import COMPACT_ALL
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
@@ -56,7 +57,7 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
     return [*found[:at], *causes, *(x for x in found[at:] if x.rule not in replaced)]
 
 
-def unexplained_outsiders(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
+def unexplained_outsiders(idle: list[MemberView], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a host that the member list lacks, also if its examination has shown no more."""
     for each in idle if entries_of(evidence) else ():
         if each.entry is None and each.examination.runs is None and not each.faults:
@@ -89,7 +90,7 @@ def failing_servers(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.error("CLU-037", location.name, what, why, remedy)
 
 
-def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
+def lost_voters(idle: list[MemberView], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Take the voters from the data: a survivor that has restarted gives no member list."""
     waiting = [each for each in idle if each.log.awaits_quorum and not each.examination.resume]
     if not waiting or any(each.answers for each in evidence.members):
@@ -116,7 +117,7 @@ def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator
 
 
 def blocked_starts(
-    idle: list[FailedMember], found: list[Finding], evidence: ClusterEvidence
+    idle: list[MemberView], found: list[Finding], evidence: ClusterEvidence
 ) -> Iterator[Finding]:
     """k3s and RKE2 first open a copy of the data in a temporary etcd, and NOSPACE can keep them
     there. The client port stays closed, so nobody can disarm the alarm. k0s does start etcd, but
@@ -152,7 +153,7 @@ def blocked_starts(
     )
 
 
-def is_closed(member: FailedMember, evidence: ClusterEvidence) -> bool:
+def is_closed(member: MemberView, evidence: ClusterEvidence) -> bool:
     """Tell whether it is known not to listen: from its host, or else from its client port."""
     if member.examination.listeners is not None:
         return not member.examination.listeners
@@ -162,7 +163,7 @@ def is_closed(member: FailedMember, evidence: ClusterEvidence) -> bool:
     )
 
 
-def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
+def larger_quota(blocked: list[MemberView], evidence: ClusterEvidence) -> Iterator[Remedy]:
     """A server defragments and disarms at its start, and its temporary etcd gets `etcd-arg` too."""
     sizes = [
         x.size
@@ -180,14 +181,14 @@ def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iter
         ).on(member.name)
 
 
-def raising_quota(member: FailedMember, quota: int, evidence: ClusterEvidence) -> str:
+def raising_quota(member: MemberView, quota: int, evidence: ClusterEvidence) -> str:
     manager, option = evidence.manager_of(member.location.name), f"quota-backend-bytes={quota}"
     if isinstance(manager, K3s):
         return f"{on_host(member)}, set `{option}` in {manager.etcd_arg_place}."
     return f"{member.name} needs `{option}`. {manager.options_place}"
 
 
-def stops_before_removal(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
+def stops_before_removal(idle: list[MemberView], evidence: ClusterEvidence) -> Iterator[Remedy]:
     """Stop the servers that would restart empty once removed. The quorum holds without them."""
     for member in idle:
         manager = evidence.manager_of(member.location.name)
@@ -195,7 +196,7 @@ def stops_before_removal(idle: list[FailedMember], evidence: ClusterEvidence) ->
             yield Remedy(f"{on_host(member)}, stop it:", manager.stop).on(member.name)
 
 
-def room_for_replay(joining: list[FailedMember], evidence: ClusterEvidence) -> Iterator[str]:
+def room_for_replay(joining: list[MemberView], evidence: ClusterEvidence) -> Iterator[str]:
     """A member that joins a young cluster gets the raft log, not a snapshot. It repeats the writes
     that have filled the database, and would raise NOSPACE for all members again."""
     manager, statuses = evidence.manager, statuses_of(evidence).values()

@@ -5,7 +5,7 @@ import re
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import ABOUT_RELEASES, standings_of_voters
-from etcdpilot.diagnosing.faults.start_faults import FailedMember, denied_path, failed_members
+from etcdpilot.diagnosing.faults.start_faults import denied_path, failed_members
 from etcdpilot.diagnosing.wording.option_edits import file_edits
 from etcdpilot.diagnosing.wording.restart_steps import recreation
 from etcdpilot.lint.compose_service import ServiceKey
@@ -21,6 +21,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine, Storage
 from etcdpilot.model.state.installed import InstalledMember
@@ -121,7 +122,7 @@ def with_image(finding: Finding, member: InstalledMember, engine: Engine) -> Fin
     return finding.reworded(Remedy(finding.remedy, change, engine.with_changes))
 
 
-def fails_for_mounted_file(member: FailedMember | None, engine: Engine) -> bool:
+def fails_for_mounted_file(member: MemberView | None, engine: Engine) -> bool:
     """Tell whether it has never served, and can be cured without a new container."""
     if member is None or not member.failure or member.log.has_served or engine.stop_deletes_data:
         return False

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of, undoing_drift
-from etcdpilot.diagnosing.faults.start_faults import failed_members, is_full
+from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
@@ -54,7 +54,7 @@ def full_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
 def short_of_space(evidence: ClusterEvidence) -> set[str]:
     """Name the members whose disks are worth a search for what fills them."""
     names = {each.where for each in full_disk(evidence)}
-    return names | {start.location.name for start in evidence.starts if is_full(start)}
+    return names | {start.location.name for start in evidence.starts if start.is_disk_full}
 
 
 def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:

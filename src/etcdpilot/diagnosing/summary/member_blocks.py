@@ -6,13 +6,7 @@ from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.faults.differences import differences_of_member
-from etcdpilot.diagnosing.faults.start_faults import (
-    FailedMember,
-    failed_member,
-    is_full,
-    member_for,
-    wrong_owner,
-)
+from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for, wrong_owner
 from etcdpilot.diagnosing.members.membership import reason
 from etcdpilot.diagnosing.pods.pod_blocks import with_pod_blocks
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
@@ -28,6 +22,7 @@ from etcdpilot.model.reports.member_blocks import (
     MemberBlock,
     QuotedLine,
 )
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import K3s, Rancher
 from etcdpilot.model.state.installed import InstalledMember
@@ -156,7 +151,7 @@ def is_named_in(text: str, value: str) -> bool:
     return any(re.search(each, text) for each in patterns)
 
 
-def remarks_on_host(member: FailedMember) -> Iterator[str]:
+def remarks_on_host(member: MemberView) -> Iterator[str]:
     """Say what a listing of its files, its data and its ports shows, unless that is as usual."""
     seen, data = member.examination, member.location.data
     yield from dict.fromkeys(f"{each.path} {each.problem}" for each in seen.bad_files)
@@ -170,7 +165,7 @@ def remarks_on_host(member: FailedMember) -> Iterator[str]:
         yield owner
     if seen.is_read_only:
         yield f"the file system of {data} is read-only"
-    if is_full(seen):
+    if seen.is_disk_full:
         yield f"the disk of {data} is full"
     for address, program in (seen.listeners or ()) if seen.runs is False else ():
         yield f"{address} is in use by {program or 'another program'}"

@@ -13,7 +13,6 @@ from etcdpilot.diagnosing.views.together import checked_together
 from etcdpilot.diagnosing.wording.option_edits import (
     change_options,
     file_edits,
-    installed_as,
     target_of,
     with_same_data,
 )
@@ -223,7 +222,7 @@ def container_mistake(member: MemberComparison, of_options: Sequence[Mistake]) -
 
 def views_of(evidence: ClusterEvidence) -> list[MemberComparison]:
     """Leave out those whose options are not all known, or are meant for an unknown container."""
-    failed = {id(installed_as(each.location, evidence)): each for each in failed_members(evidence)}
+    failed = {id(each.installed): each for each in failed_members(evidence)}
     members = [
         MemberComparison(each, failed.get(id(each)), evidence)
         for each in evidence.installed

@@ -14,12 +14,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct, field
 
 from etcdpilot.diagnosing.cluster_state import is_on, standing
-from etcdpilot.diagnosing.faults.start_faults import (
-    NOT_READ,
-    FailedMember,
-    entries_of,
-    running_name,
-)
+from etcdpilot.diagnosing.faults.start_faults import entries_of, running_name
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.edits import MemberEdit
@@ -30,6 +25,7 @@ from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import NOT_READ, MemberView
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
@@ -69,7 +65,7 @@ class MemberComparison:
     """
 
     def __init__(
-        self, installed: InstalledMember, failed: FailedMember | None, evidence: ClusterEvidence
+        self, installed: InstalledMember, failed: MemberView | None, evidence: ClusterEvidence
     ) -> None:
         """Collect the views of one member. `acquainted` adds the other members afterwards."""
         self.installed, self.failed, self.evidence = installed, failed, evidence

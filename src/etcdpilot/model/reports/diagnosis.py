@@ -15,6 +15,7 @@ from etcdpilot.model.state.membership import Quorum
 if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.model.reports.member_view import MemberView
     from etcdpilot.model.state.locks import RunningChange
 
 
@@ -22,7 +23,8 @@ if TYPE_CHECKING:
 class Diagnosis:
     """Holds the result of `doctor`: the evidence, the quorum, and the findings, the worst first.
 
-    `unchecked` says what could not be checked, and why.
+    `unchecked` says what could not be checked, and why. `members` is empty after a glance that has
+    only their answers: there is nothing to join, and `status` has to be quick.
     """
 
     evidence: ClusterEvidence = field(repr=False)  # asyncio.run formats its result twice
@@ -32,6 +34,7 @@ class Diagnosis:
     inputs: PlanningInput | None = field(default=None, repr=False)  # its files may hold passwords
     next_step: NextStep | None = None
     change: RunningChange | None = None
+    members: tuple[MemberView, ...] = field(default=(), repr=False)
 
     @property
     def depth(self) -> Depth:

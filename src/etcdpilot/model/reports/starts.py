@@ -55,6 +55,7 @@ class StartFault(Enum):
 
 
 DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
+WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
 LATER = 2.0  # seconds; logs and files have their times in whole ones
 
 
@@ -334,6 +335,16 @@ class StartEvidence:
     def holder_of_deleted_data(self) -> int | None:
         """Return the PID of the process that has the deleted database open, if there is one."""
         return int(self.open_database.split("/")[2]) if self.open_database else None
+
+    @property
+    def is_disk_full(self) -> bool:
+        """Tell whether the member's disk has no inodes left, or no room for another WAL file.
+
+        A file that was prepared for the WAL counts as room, because etcd uses it again.
+        """
+        prepared = sum(file.size for file in self.files if file.path.endswith(".tmp"))
+        is_small = self.free_bytes is not None and self.free_bytes + prepared < WAL_FILE
+        return is_small or self.free_inodes == 0 or self.free_bytes == 0
 
     @property
     def idle_manager(self) -> ManagerReport | None:

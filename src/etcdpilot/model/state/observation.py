@@ -12,7 +12,7 @@ from msgspec import Struct
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
-from etcdpilot.model.member_refs import earlier
+from etcdpilot.model.member_refs import earlier, plain_name
 from etcdpilot.model.state.member_state import Denial
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
@@ -333,6 +333,15 @@ class Observation(Struct, frozen=True):
     def host(self, member: str) -> Known[HostObservation] | Unknown:
         """Return the observation of this member's host, or the reason why there is none."""
         return dict(self.hosts).get(member, Unknown("it is not in the cluster file"))
+
+    def host_name(self, name: str) -> str:
+        """Return the member name under which this member's host was observed.
+
+        A member that is replaced on the same host shares it with its replacement, which can only
+        join after it has left.
+        """
+        has_own_host = name in dict(self.hosts) or plain_name(name) in self.membership.voters
+        return name if has_own_host else plain_name(name)
 
     @property
     def reachable(self) -> dict[str, HostObservation]:

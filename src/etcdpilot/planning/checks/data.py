@@ -222,18 +222,8 @@ def can_start(name: str, observed: Observation) -> bool:
 
     If it shares that host with its replacement, the host must also have data.
     """
-    host = observed.reachable.get(host_name(name, observed))
+    host = observed.reachable.get(observed.host_name(name))
     return host is not None and (name in observed.reachable or host.data.has_member)
-
-
-def host_name(name: str, observed: Observation) -> str:
-    """Return the member name under which this member's host was observed.
-
-    A member that is replaced on the same host shares it with its replacement, which can only join
-    after it has left.
-    """
-    has_own_host = name in dict(observed.hosts) or plain_name(name) in observed.membership.voters
-    return name if has_own_host else plain_name(name)
 
 
 def lost_refusal(

@@ -16,7 +16,7 @@ from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.planning.checks.data import host_name, lost_data, once_others_run
+from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.checks.ownership import foreign_cluster_refusals
 from etcdpilot.planning.checks.proof import START_FIRST
 from etcdpilot.planning.converge.members import out_of_reach, replaces_on_same_host
@@ -256,10 +256,10 @@ def lives_elsewhere(owner: str, member: MemberSpec, inputs: PlanningInput) -> bo
     false if the host of `owner` is unreachable.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
-    here, there = hosts[member.name], hosts.get(host_name(owner, inputs.observed))
+    here, there = hosts[member.name], hosts.get(inputs.observed.host_name(owner))
     if there is None:
         return False
-    home = wanted.machine(host_name(owner, inputs.observed))
+    home = wanted.machine(inputs.observed.host_name(owner))
     if platform_of(wanted).is_same_place(home, member):
         return False
     if isinstance(here.marker, Known):

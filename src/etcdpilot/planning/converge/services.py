@@ -29,7 +29,6 @@ from etcdpilot.planning.checks.data import (
     can_start,
     crashing_members,
     data_elsewhere,
-    host_name,
     lost_data,
     once_others_run,
 )
@@ -99,7 +98,7 @@ def leaving_but_needed(
         for name in leaving
         if observed.membership.state_of(name) is MemberState.DOWN and can_start(name, observed)
     ]
-    hosts = [host_name(name, observed) for name in stopped]
+    hosts = [observed.host_name(name) for name in stopped]
     return tuple(host for host in hosts if host not in started)
 
 

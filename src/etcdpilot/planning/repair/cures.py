@@ -16,7 +16,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step, WriteFiles
 from etcdpilot.planning.checks.certificates import authority_steps, unaccepted_peer_refusals
-from etcdpilot.planning.checks.data import data_refusals, host_name
+from etcdpilot.planning.checks.data import data_refusals
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import given_refusals, installed_refusals
@@ -63,7 +63,7 @@ def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
     if preliminary := preliminary_plan(inputs):
         return preliminary
     down = inputs.observed.membership.unusable
-    hosts = tuple(host_name(name, inputs.observed) for name in names if name in down)
+    hosts = tuple(inputs.observed.host_name(name) for name in names if name in down)
     changes = change_steps(inputs, only_starting=True)
     preparations = [step for step in changes if not isinstance(step, StartMembers)]
     steps = (*preparations, *enable_steps(inputs), StartMembers(hosts))

@@ -9,6 +9,7 @@ from etcdpilot.model.code_names import (
     NEVER_STARTED,
     NO_LEADER,
     OLD_MEMBERS_RETURNED,
+    OUTDATED_PEER_URL,
     POD_CRASH_LOOP,
     STUCK_LEARNER,
     UNKNOWN_CRASH,
@@ -97,3 +98,10 @@ def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
         for member in move.members
     )
     return next(iter((*causes, *absent)), INTERRUPTED)
+
+
+def have_all_moved(diagnosis: Diagnosis) -> bool:
+    """Tell whether the members' data has addresses at which they find no quorum."""
+    return any(
+        (each.rule, each.where) == (OUTDATED_PEER_URL, "cluster") for each in diagnosis.findings
+    )

@@ -70,7 +70,7 @@ async def judge(look: Look) -> Diagnosis:
     """Collect the evidence and run the rules. Add the change that another command runs."""
     began = datetime.now(UTC)
     evidence = await collect_evidence(look)
-    diagnosis = replace(diagnosis_of(evidence), inputs=look.inputs)
+    diagnosis = diagnosis_of(evidence, look.inputs)
     state = look.state_of(evidence)
     if state is None or look.context.lock:
         return diagnosis

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex
@@ -23,6 +22,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.rewording import only_prose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.adoptable import address_of, hosts_of
@@ -69,7 +69,7 @@ def needs_cluster_file(fault: Finding) -> bool:
     return fault.rule == RELEASE_MISMATCH or fault.facts.ailment in (LOCKED_OUT, EXPIRED_CA)
 
 
-def starts_after_adoption(idle: Sequence[MatchedMember], diagnosis: Diagnosis) -> bool:
+def starts_after_adoption(idle: Sequence[MemberView], diagnosis: Diagnosis) -> bool:
     """Tell whether these stopped members can start only after an adoption.
 
     That is so if they need another release or new certificates, or if a manifest of kubeadm must be

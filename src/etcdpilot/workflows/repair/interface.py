@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack
 from copy import replace
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -34,6 +35,7 @@ from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
+    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
@@ -173,6 +175,11 @@ class Attempts:
     def has_made(self, cure: Cure) -> bool:
         """Tell whether this run has tried any repair with this cure."""
         return any(each.move.cure is cure for *_, each in self.made)
+
+    def has_edited(self, member: InstalledMember | None) -> bool:
+        """Tell whether a repair of this run has made an edit for this member, such as a start."""
+        edits = chain.from_iterable(repair.member_edits for *_, repair in self.made)
+        return member is not None and any(edit.target.is_for(member) for edit in edits)
 
     def treated(self, cure: Cure) -> set[str]:
         """Name the members that this run has given this cure, such as a start, beside a quorum."""

@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from copy import replace
 
-from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.repair_picture import Seat
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.histories import sides_of
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
+from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.observing.probes.from_hosts import look_from
-from etcdpilot.planning.repair.symptoms import ClusterSymptoms
 from etcdpilot.workflows.change.lost_hosts import (
     assume_back,
     left_out,
@@ -26,7 +27,7 @@ ALL_HOSTS = Remedy("Name the hosts of all members:", REPAIR_ON_HOSTS)
 
 
 async def recorded_as_gone(
-    context: ClusterContext, symptoms: ClusterSymptoms, given: Collection[str]
+    context: ClusterContext, diagnosis: Diagnosis, given: Collection[str]
 ) -> dict[str, LostHost]:
     """Return the records of the silent members about which `repair` need not ask again.
 
@@ -35,11 +36,16 @@ async def recorded_as_gone(
     because that option also allows what follows from it.
     """
     records, former_voters = recorded_lost(context), left_out(context)
-    are_writes_safe = symptoms.has_quorum and not symptoms.histories
+    evidence, inputs = diagnosis.evidence, diagnosis.inputs
+    assert inputs is not None
+    are_writes_safe = inputs.observed.membership.quorum.holds and not sides_of(evidence)
+    answering = {member.name for member in evidence.returned}
     names = []
-    for member in symptoms.members:
+    for member in diagnosis.members:
         has_left = member.name in former_voters and member.seat is not Seat.VOTER
-        if member.name in records and member.is_unreachable and (has_left or are_writes_safe):
+        is_back = member.name in answering and member.seat is not Seat.VOTER
+        is_silent = member.host is HostAccess.SILENT and not is_back
+        if member.name in records and is_silent and (has_left or are_writes_safe):
             names.append(member.name)
     names = [name for name in names if name not in given]
     alive = (await probe_lost_members(context, names)).alive
@@ -71,7 +77,7 @@ async def probed(step: NextStep, probes: LostMemberProbes, context: ClusterConte
 
 
 async def probed_external(
-    question: Question, silent: Iterable[MatchedMember], evidence: ClusterEvidence
+    question: Question, silent: Iterable[MemberView], evidence: ClusterEvidence
 ) -> Question:
     """Probe the silent members from the hosts that answer, and return the question about them.
 

@@ -6,7 +6,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from etcdpilot.diagnosing.faults.lost_data import data_faults
-from etcdpilot.diagnosing.faults.matched_members import matched_members
+from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.errors import Denied, Failure
 from etcdpilot.libs.identifiers import member_id
@@ -53,14 +53,14 @@ def rules_about(name, evidence):
 def test_a_voter_that_starts_empty_under_its_first_id_has_lost_its_data(outage, lines):
     evidence = outage(FIRST_ID, *lines)
     assert rules_about("m2", evidence)[0] == rules_about("m3", evidence)[0] == "DATA-001"
-    assert [each.seat for each in matched_members(evidence)] == [Seat.VOTER] * 3
+    assert [each.seat for each in member_views(evidence)] == [Seat.VOTER] * 3
 
 
 @pytest.mark.parametrize("outage", [with_member_list, without_member_list])
 def test_a_removed_member_with_writes_is_still_called_removed_and_listed_once(outage):
     evidence = outage(FIRST_ID | {"revision": 70}, *REMOVED)
     assert rules_about("m2", evidence)[0] == "CLU-031"
-    assert sorted(each.name for each in matched_members(evidence)) == ["m1", "m2", "m3"]
+    assert sorted(each.name for each in member_views(evidence)) == ["m1", "m2", "m3"]
 
 
 KEYS = DataCopy("m1", "a1", "1", revision=5000, keys=20)

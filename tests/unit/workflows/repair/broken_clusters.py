@@ -4,6 +4,7 @@ from copy import replace
 from dataclasses import dataclass
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Placeholder, Remedy
 from etcdpilot.model.edits import EditTarget
@@ -82,9 +83,10 @@ def fault(rule="CLU-004", *advice, where="m2", **changes):
     return replace(Finding(rule, Severity.ERROR, where, rule).with_fix(Fix(*advice)), **changes)
 
 
-def diagnosed(evidence, *findings):
+def diagnosed(evidence, *findings, inputs=None):
     """Return a diagnosis with exactly these findings."""
-    return Diagnosis(evidence, quorum_of(evidence), findings)
+    members = member_views(evidence, inputs)
+    return Diagnosis(evidence, quorum_of(evidence), findings, inputs=inputs, members=members)
 
 
 def cluster_of(evidence, **changes):

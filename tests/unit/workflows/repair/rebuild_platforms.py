@@ -180,12 +180,12 @@ class BrokenSite:
             return EmbeddedMembers(*arguments, self.run)
         if self.platform == SERVICES:
             services = ServiceMembers(*arguments)
-            await services.complete_symptoms(self.run)
+            await services.prepare(self.run)
             return services
         if self.platform == CONTAINERS:
             self.monkeypatch.setattr(InstalledMember, "is_on_volume", True)
             containers = ContainerMembers(*arguments)
-            await containers.complete_symptoms(self.data())
+            await containers.prepare(self.data())
             return containers
         chart, volumes = ChartMembers(*arguments), ChartRepair.__new__(ChartRepair)
         volumes.members, volumes.examined, volumes.has_claims = self.data(), [], True

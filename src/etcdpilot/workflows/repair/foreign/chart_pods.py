@@ -26,17 +26,17 @@ from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, ManualTask, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
-from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
+from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.rewording import in_place_of_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import InPods
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.pods.pod_groups import workload_of
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.faults import INTERRUPTED
-from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.over_pods import FoundPods
@@ -49,7 +49,6 @@ from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART
-from etcdpilot.workflows.repair.symptoms import cluster_symptoms
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
 
@@ -70,7 +69,7 @@ async def chart_of(
     if cluster.pods and (attempts.made or (lacks_pod and run and not run.dry_run)):
         chart.note_rollout(cluster.pods)
     if chart.needs_reading and run and cluster.pods and not run.dry_run:
-        await chart.complete_symptoms(cluster.pods, run)
+        await chart.prepare(cluster.pods, run)
     return chart
 
 
@@ -141,7 +140,7 @@ class ChartMembers(VolumeMembers):
             watch = found.kubectl.command.plus("rollout status {}", workload_of(found.pods[0].pod))
             self.rollout = replace(ROLLOUT, remedy=Remedy("Watch it:", watch))
             self.faults.append(self.rollout)
-            self.symptoms = replace(self.symptoms, has_errors=True)
+            self.facts = replace(self.facts, has_faults=True)
 
     def can_read(self) -> bool:
         """Tell whether the findings call for reading the volumes, and none is a missing login.
@@ -162,9 +161,7 @@ class ChartMembers(VolumeMembers):
         has_claims = self.volumes is not None and self.volumes.has_claims
         return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
 
-    async def complete_symptoms(
-        self, found: FoundPods, run: RepairRun, requested: str = ""
-    ) -> None:
+    async def prepare(self, found: FoundPods, run: RepairRun, requested: str = "") -> None:
         """Read the volumes of the pods that do not work, and judge the members by them.
 
         `requested` is a member that the user wants to rejoin, whatever ails it. Nothing is read for
@@ -179,7 +176,7 @@ class ChartMembers(VolumeMembers):
             self.faults.append(INTERRUPTED)
         # A rebuild reads all volumes by itself.
         if note.isdecimal() or self.picture.histories or self.goes_back:
-            self.symptoms = replace(self.symptoms, is_rebuilding=note.isdecimal())
+            self.facts = replace(self.facts, is_rebuilding=note.isdecimal())
             return
         advisers = advisers_of(self.diagnosis.evidence)
         waiting = awaiting_update(found.group)
@@ -207,15 +204,23 @@ class ChartMembers(VolumeMembers):
                     await self.compare(volumes, self.unusable)
                 elif may_rebuild:
                     self.unusable = [*self.unusable, *await self.find_voteless(volumes)]
-        members = [self.symptoms_of(adviser) for adviser in advisers]
-        for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
-            name = f"member {number + 1}"
-            members.append(MemberSymptoms(name, Seat.VOTER, is_spoiled=True, blocks_rejoin=True))
-        self.symptoms = replace(
-            cluster_symptoms(self.diagnosis, members),
-            traits=PlatformTraits(starts_itself=True, can_learn=self.manager.can_learn),
-            mistaken=self.symptoms.mistaken,
-            has_errors=bool(self.faults),
+        self.judge_by_volumes()
+
+    def judge_by_volumes(self) -> None:
+        """Let the pods stand for the members, and only their volumes say whose data is unusable.
+
+        The voters that have no pod count as members without data.
+        """
+        members = [self.view_of(adviser) for adviser in advisers_of(self.diagnosis.evidence)]
+        missing = [f"member {at + 1}" for at in range(len(members), self.diagnosis.quorum.voters)]
+        members += (MemberView(name, Seat.VOTER, Standing.UNSEEN) for name in missing)
+        self.diagnosis = replace(self.diagnosis, members=tuple(members))
+        self.facts = replace(
+            self.facts,
+            starts_itself=True,
+            can_learn=self.manager.can_learn,
+            unusable=(*self.unusable, *missing),
+            has_faults=bool(self.faults),
         )
 
     async def find_voteless(self, volumes: ChartRepair) -> list[str]:
@@ -247,7 +252,8 @@ class ChartMembers(VolumeMembers):
         """
         async with self.open_quorum() as (_, client):
             serving, *copies = await volumes.judged_copies(client, self.serving, unusable)
-        evidence, self.volume_copies = self.diagnosis.evidence, tuple(copies)
+        evidence = self.diagnosis.evidence
+        self.facts = replace(self.facts, volume_copies=tuple(copies))
         others = (
             copy
             for copy in answering_copies(evidence)
@@ -261,21 +267,15 @@ class ChartMembers(VolumeMembers):
         evidence = replace(evidence, copies=contested((serving, *others, *copies)))
         self.diagnosis = replace(self.diagnosis, evidence=evidence)
 
-    def symptoms_of(self, pod: PodAdviser) -> MemberSymptoms:
-        """Return the symptoms of one pod's member, with what its volume has shown."""
+    def view_of(self, pod: PodAdviser) -> MemberView:
+        """Return the view of one pod's member. It does not work if its volume is unusable."""
         name, evidence = pod.pod.member, self.diagnosis.evidence
-        seat = Seat.OUT if self.picture.has_quorum else Seat.VOTER
+        seat = Seat.OUT if self.diagnosis.quorum.holds else Seat.VOTER
         for entry in (member.entry for member in evidence.members if member.entry):
             if entry.name == name or entry.is_at(self.data[name].place.peer_urls):
                 seat = Seat.LEARNER if entry.is_learner else Seat.VOTER
-        copies = (copy for copy in self.volume_copies if copy.name == name)
-        return MemberSymptoms(
-            name,
-            seat,
-            works=pod.works and name not in self.unusable,
-            is_spoiled=name in self.unusable,
-            may_have_own_writes=not all(may_set_aside(copy, evidence.copies) for copy in copies),
-        )
+        standing = Standing.WORKING if pod.works and name not in self.unusable else Standing.DOWN
+        return MemberView(name, seat, standing, pod.member, host=HostAccess.READ)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repairs that could make this move. Unfinished work comes first."""

@@ -5,7 +5,6 @@ from copy import replace
 from dataclasses import dataclass
 
 from etcdpilot.diagnosing.database.histories import answering_copies
-from etcdpilot.diagnosing.failed_starts.data_remedies import is_dispensable
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
@@ -13,7 +12,7 @@ from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, NextStep, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, Seat
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.planning.repair.symptoms import PlatformTraits
+from etcdpilot.planning.repair.faults import have_all_moved
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
@@ -82,19 +81,15 @@ def volumes_of(installed: Sequence[InstalledMember]) -> dict[str, MemberData]:
 class ContainerMembers(VolumeMembers):
     """Is the `RepairPlatform` for members in containers, which are repaired on their volumes."""
 
-    async def complete_symptoms(self, data: Mapping[str, MemberData]) -> None:
-        """Add the symptoms that only the volumes show: an interrupted rebuild or rejoin."""
+    async def prepare(self, data: Mapping[str, MemberData]) -> None:
+        """Note what only the volumes show: an interrupted rebuild or rejoin."""
         self.data, self.by_name = data, {member.name: member for member in self.members}
-        members = (
-            replace(member, is_blocked=self.is_blocked(member.name))
-            for member in self.symptoms.members
-        )
-        # Bitnami's older images run `member update`, which makes a `HiddenLearner`.
-        can_learn = not any(member.bitnami_volume for member in data.values())
-        self.symptoms = replace(
-            self.symptoms,
-            members=tuple(members),
-            traits=PlatformTraits(reads_all_volumes=True, can_learn=can_learn),
+        self.facts = replace(
+            self.facts,
+            reads_all_volumes=True,
+            # Bitnami's older images run `member update`, which makes a `HiddenLearner`.
+            can_learn=not any(member.bitnami_volume for member in data.values()),
+            blocked=[name for name in self.by_name if self.is_blocked(name)],
             is_rebuilding=bool(unfinished_stamp(await look(data))),
         )
 
@@ -125,18 +120,18 @@ class ContainerMembers(VolumeMembers):
         cannot rejoin on its volume, or would fail again until the user edits its files.
         """
         name = member.name
-        matched = self.by_name.get(name)
-        if not (matched and matched.installed and matched.installed.can_rejoin_on_volume):
+        view = self.by_name.get(name)
+        if not (view and view.installed and view.installed.can_rejoin_on_volume):
             return
         for finding in self.curable:
             if any(
-                isinstance(edit, FileEdit) for edit in finding.facts.about(matched.installed).edits
+                isinstance(edit, FileEdit) for edit in finding.facts.about(view.installed).edits
             ):
                 return  # it would fail again until the user has made these edits
         has_begun = self.is_blocked(name) or name in self.attempts.treated(Cure.REMOVE)
         if has_begun or member.data is Data.GIVEN_UP or member.seat is not Seat.OUT:
             yield repair
-        elif matched.failed and is_dispensable(matched.failed, self.diagnosis.evidence):
+        elif view.is_dispensable(self.diagnosis.evidence.copies):
             text = f"{name} may have been removed on purpose. Shall it rejoin?"
             answer = replace(repair, options=(ACCEPT_GUESS,))
             yield Question(repair.cause, Topic.CONSENT, text, (answer,))
@@ -156,7 +151,7 @@ class ContainerMembers(VolumeMembers):
         installed = self.cluster.config.installed
         members = {member.name: member for member in installed if member.is_on_volume}
         rules = CONTAINERS
-        if self.symptoms.has_moved:
+        if have_all_moved(self.diagnosis):
             rules = replace(rules, peer_urls=PeerUrls.OPTIONS)
         return self.site(self.data, EngineSupervisor(members, kills=self.may_be_killed), rules, run)
 

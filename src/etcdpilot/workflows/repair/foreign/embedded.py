@@ -28,6 +28,7 @@ from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
+from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
@@ -61,7 +62,7 @@ class EmbeddedMembers(ForeignMembers):
         attempts: Attempts,
         run: RepairRun | None,
     ) -> None:
-        """Collect the symptoms, and give up the present data only if the user passes --rebuild.
+        """Give up the present data only if the user passes --rebuild.
 
         That option counts without a quorum, or together with a kept copy as --backup. Only the user
         starts these members, so only the user can say that no start helps. The rebuild itself asks
@@ -75,7 +76,7 @@ class EmbeddedMembers(ForeignMembers):
             self.is_given_up = True
             self.go_back()
         elif self.is_given_up:
-            self.symptoms = replace(self.symptoms, is_given_up=True)
+            self.wishes = Wishes(gives_up_all=True)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repairs that could make this move.

@@ -11,7 +11,7 @@ from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
-from etcdpilot.diagnosing.faults.matched_members import MatchedMember, matched_members
+from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.diagnosing.summary.effects import is_cause_unknown
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -47,13 +47,15 @@ from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, Serv
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.member_view import MemberView, name_at
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
-from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.classifier import Wishes, classify
 from etcdpilot.planning.repair.faults import FULL, INTERRUPTED, cause_of, denials_in
+from etcdpilot.planning.repair.member_verdicts import PlatformFacts
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -82,7 +84,6 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
     repairs_in_place,
     without_joining_options,
 )
-from etcdpilot.workflows.repair.foreign.foreign_symptoms import foreign_symptoms, name_of
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.own_changes import disarming
@@ -109,10 +110,12 @@ class ForeignMembers:
     machine = "host"
 
     def __init__(self, cluster: Cluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
-        """Sort the findings by whether edits can cure them, and collect the cluster's symptoms."""
+        """Sort the findings by whether edits can cure them, and note what can be corrected."""
+        if not diagnosis.members:  # after a glance
+            diagnosis = replace(diagnosis, members=member_views(diagnosis.evidence))
         self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
         config, evidence = cluster.config, diagnosis.evidence
-        self.members = matched_members(evidence)
+        self.members = diagnosis.members
         notable = (
             finding
             for finding in diagnosis.findings
@@ -128,25 +131,24 @@ class ForeignMembers:
         cures = (without_joining_options(finding, config.installed) for finding in self.curable)
         self.editable = [each for each in cures if self.can_make(each.facts.edits)]
         self.leaves = self.unusable_certificates()
-        symptoms = foreign_symptoms(diagnosis, self.members, attempts)
-        self.symptoms = replace(
-            symptoms,
-            is_expired=symptoms.is_expired or bool(self.leaves and cluster.ca_key),
-            mistaken=self.mistaken_members(),
+        self.wishes = Wishes()
+        self.facts = PlatformFacts(
+            can_reissue=bool(self.leaves and cluster.ca_key),
             has_start_to_try=any(map(is_start, self.editable)),
+            mistaken=self.mistaken_members(),
         )
 
     @property
     def picture(self) -> Picture:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
-        return classify(self.symptoms)
+        return classify(self.diagnosis, self.attempts, self.wishes, self.facts)
 
     def go_back(self) -> None:
         """Count all present data as given up, so that the next move rebuilds from a kept copy."""
         findings = (GOING_BACK, *self.diagnosis.findings)
         self.diagnosis = replace(self.diagnosis, findings=findings)
         self.faults = [GOING_BACK, *self.faults]
-        self.symptoms = replace(self.symptoms, is_given_up=True)
+        self.wishes = Wishes(gives_up_all=True)
 
     def unusable_certificates(self) -> list[MemberLeaf]:
         """Return the members' unusable certificates, if a finding suggests that TLS is at fault.
@@ -226,7 +228,7 @@ class ForeignMembers:
         edits = list(self.unfinished)
         for mistake in self.mistakes():
             edits += mistake.facts.edits
-        names = [name_of(edit.target, self.members) for edit in edits]
+        names = [name_at(edit.target, self.members) for edit in edits]
         names += (each.member for _, each in self.ailments(AilmentKind.OLD_PEER_URL))
         return tuple(dict.fromkeys(names))
 
@@ -239,7 +241,7 @@ class ForeignMembers:
 
         def is_allowed(edits: Sequence[MemberEdit]) -> bool:
             """Tell whether all these edits concern members that the rule table has named."""
-            return all(name_of(edit.target, self.members) in names for edit in edits)
+            return all(name_at(edit.target, self.members) in names for edit in edits)
 
         if self.unfinished and is_allowed(self.unfinished):  # they come before any other edit
             attempted = (repair for *_, repair in self.attempts.made)
@@ -257,7 +259,7 @@ class ForeignMembers:
             if ailment.member in names:
                 yield Repair.by(fault, ailment.command, THROUGH_API)
 
-    def starts(self, members: Iterable[MatchedMember]) -> Iterator[Finding]:
+    def starts(self, members: Iterable[MemberView]) -> Iterator[Finding]:
         """Yield the findings whose edits start these members.
 
         Beside a quorum, a crash without a known cause gets one more start before its rejoin.
@@ -273,12 +275,12 @@ class ForeignMembers:
                 for each in self.faults
                 if (each.rule, each.where) == (UNKNOWN_CRASH, member.name)
             )
-            edits = service_edits(member.failed) if member.failed else []
+            edits = service_edits(member) if member.has_examination else []
             if self.picture.has_quorum and self.can_make(edits):
                 yield from (finding.with_fix(Fix(*edits)) for finding in crashes)
 
     def rejoin_or_removal(
-        self, cause: Finding, cure: Cure, matched: MatchedMember, picture: Picture
+        self, cause: Finding, cure: Cure, view: MemberView, picture: Picture
     ) -> Iterator[NextStep]:
         """Yield the repair that lets this member rejoin, or for the cure REMOVE only removes it.
 
@@ -287,26 +289,24 @@ class ForeignMembers:
         may have been removed on purpose: unless this run has removed it or given up its data, it
         gets only the edits of a finding that rules its data out.
         """
-        member = picture.member(matched.name)
-        own = [finding for finding in self.editable if finding.facts.about(matched.installed).edits]
-        is_decided = member.data is Data.GIVEN_UP or matched.name in self.attempts.treated(
-            Cure.REMOVE
-        )
+        member = picture.member(view.name)
+        own = [finding for finding in self.editable if finding.facts.about(view.installed).edits]
+        is_decided = member.data is Data.GIVEN_UP or view.name in self.attempts.treated(Cure.REMOVE)
         if member.may_have_data and member.service is not ServiceState.FAILS and not is_decided:
             return  # no start has shown that its data is at fault
-        if not (self.has_files and matched.installed) or is_split_widely(picture):
+        if not (self.has_files and view.installed) or is_split_widely(picture):
             return
-        if matched.installed.manager.owns_members or not matched.installed.manager.can_start:
+        if view.installed.manager.owns_members or not view.installed.manager.can_start:
             return  # only its manager adds a member, or only a person starts it
         if cure is Cure.REMOVE:
-            entry = matched.failed.entry if matched.failed else None
-            name = f"{entry.id:x}" if entry and not entry.name else matched.name
-            remedy = Remedy(f"Remove {matched.name}, and let it rejoin later:", REPAIR)
+            entry = view.entry
+            name = f"{entry.id:x}" if entry and not entry.name else view.name
+            remedy = Remedy(f"Remove {view.name}, and let it rejoin later:", REPAIR)
             yield Repair(cause, remedy, Command("member remove {}", name))
         elif is_decided or member.seat is Seat.VOTER:
-            edits = self.edits_before_rejoin(matched.installed)
-            edits.append(Rejoin(target_of(matched.installed)))
-            yield Repair.by_edits(cause, f"Let {matched.name} rejoin", edits)
+            edits = self.edits_before_rejoin(view.installed)
+            edits.append(Rejoin(target_of(view.installed)))
+            yield Repair.by_edits(cause, f"Let {view.name} rejoin", edits)
         elif any(each.facts.rules_out_data for each in own):  # it may have been removed on purpose
             yield from repairs_in_place(own)
 

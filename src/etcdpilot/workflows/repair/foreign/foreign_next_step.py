@@ -60,13 +60,13 @@ async def foreign_next_step(
         platform = chart
     elif volumes := volumes_of(cluster.config.installed):
         platform = ContainerMembers(cluster, diagnosis, attempts)
-        await platform.complete_symptoms(volumes)
+        await platform.prepare(volumes)
     elif cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
         embedded = EmbeddedMembers(cluster, diagnosis, attempts, run)
         return embedded, await step_on(embedded)
     else:
         services = ServiceMembers(cluster, diagnosis, attempts)
-        await services.complete_symptoms(run)
+        await services.prepare(run)
         if goes_back:
             services.go_back()
         step = services.with_other_hosts(await step_on(services))

@@ -33,7 +33,7 @@ async def replace_pod(cluster: Cluster, name: str, run: RepairRun) -> bool:
         return True
     chart, move = ChartMembers(cluster, diagnosis, run.attempts), Move(Cure.REJOIN, (name,))
     if diagnosis.quorum.holds:
-        await chart.complete_symptoms(cluster.pods, run, name)
+        await chart.prepare(cluster.pods, run, name)
     is_kept = not pods[name].pod.data_volume  # an emptyDir is deleted, so it must hold no write
     picture = chart.picture.giving_up([name] if is_kept else [])
     if name not in chart.unusable or move not in moves(picture):

@@ -17,23 +17,19 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import DISK_FAULT, NO_LOGIN
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Question, Repair
-from etcdpilot.model.repair_picture import Cure, Move, Picture, Seat
+from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import strangers_among
+from etcdpilot.model.reports.member_view import HostAccess
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.planning.repair.classifier import may_recover
-from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
-from etcdpilot.planning.repair.symptoms import (
-    ClusterSymptoms,
-    MemberSymptoms,
-    PlatformTraits,
-    ReturnedCluster,
-)
+from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of, have_all_moved
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.adoption import adopt, by_adoption
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
@@ -56,10 +52,10 @@ LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"
 class ServiceMembers(ForeignMembers):
     """Is the `RepairPlatform` for members that systemd, supervisord or the kubelet starts."""
 
-    async def complete_symptoms(self, run: RepairRun | None) -> None:
-        """Prepare a possible rebuild, and add the symptoms that only the hosts show.
+    async def prepare(self, run: RepairRun | None) -> None:
+        """Prepare a possible rebuild, and note what only the hosts show.
 
-        These are an interrupted rebuild, unrelated clusters, and old members that have returned.
+        That is an interrupted rebuild, unrelated clusters, and old members that have returned.
         """
         installed = self.cluster.config.installed
         self.founders = tuple(filter(self.joins_rebuild, installed)) or installed
@@ -71,17 +67,15 @@ class ServiceMembers(ForeignMembers):
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
         if not self.has_hosts:
             return
-        has_started = self.attempts.has_made(Cure.START)
-        self.symptoms = replace(
-            self.symptoms,
-            traits=PlatformTraits(asks_about_hosts=True),
-            has_start_to_try=self.symptoms.has_start_to_try and not has_started,
-        )
-        unswapped = await self.note_rebuild()
-        if not (self.may_look_further or self.symptoms.has_quorum):
+        can_try = self.facts.has_start_to_try and not self.attempts.has_made(Cure.START)
+        self.facts = replace(self.facts, asks_about_hosts=True, has_start_to_try=can_try)
+        unswapped, evidence = await self.note_rebuild(), self.diagnosis.evidence
+        if not (self.may_look_further or self.diagnosis.quorum.holds):
             self.note_strangers()
-        if any(member.place not in unswapped for member in self.diagnosis.evidence.returned):
-            self.note_old_members()
+        if any(member.place not in unswapped for member in evidence.returned):
+            copies = evidence.copies or answering_copies(evidence)
+            present = tuple(copy for copy in copies if copy.kind is not CopyKind.RETURNED)
+            self.facts = replace(self.facts, beside_old_members=present)
 
     def joins_rebuild(self, member: InstalledMember) -> bool:
         """Tell whether a rebuild includes this member: it does unless etcd has removed it.
@@ -90,12 +84,8 @@ class ServiceMembers(ForeignMembers):
         too.
         """
         target = target_of(member)
-        own = (
-            each.failed
-            for each in self.members
-            if each.failed and target.is_for(each.failed.location)
-        )
-        faults = chain.from_iterable(failed.faults for failed in own)
+        own = (each for each in self.members if target.is_for(each.location))
+        faults = chain.from_iterable(each.faults for each in own)
         was_removed = any(each.fault is StartFault.REMOVED for each in faults)
         return not was_removed or bool(self.picture.histories)
 
@@ -108,56 +98,22 @@ class ServiceMembers(ForeignMembers):
             return set()
         begun = {name: each for name, each in (await look(self.data)).items() if each.has_begun}
         waiting = {name for name, each in begun.items() if not each.is_done}
-        self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=not waiting)
+        self.facts = replace(self.facts, is_rebuilding=bool(begun), is_swapped=not waiting)
         return {(member.host, member.where) for member in self.founders if member.name in waiting}
 
     def note_strangers(self) -> None:
         """Note unrelated clusters, and count members at their addresses as unreachable.
 
-        A member that was found on a host keeps its symptoms.
+        A member that was found on a host stays as it is.
         """
         self.strangers = strangers_among(self.diagnosis.evidence.copies)
-        urls = self.peer_urls_of_strangers
-        gone = {
-            member.name
-            for member in self.members
-            if not member.installed and urls.intersection(member.peer_urls)
-        }
-        members = (
-            replace(member, works=False, is_unreachable=True) if member.name in gone else member
-            for member in self.symptoms.members
-        )
-        names = tuple(each.name for each in self.strangers)
-        self.symptoms = replace(self.symptoms, members=tuple(members), strangers=names)
-
-    def note_old_members(self) -> None:
-        """Replace the symptoms by those of a rebuilt cluster whose old members have returned.
-
-        They describe only the copies of the data, because the member list may be that of the old
-        cluster.
-        """
-        evidence = self.diagnosis.evidence
-        copies = evidence.copies or answering_copies(evidence)
-        present = [copy for copy in copies if copy.kind is not CopyKind.RETURNED]
-        members = [
-            MemberSymptoms(member.name, Seat.OUT, is_superseded=True)
-            for member in evidence.returned
-        ]
-        members += (
-            MemberSymptoms(each.name, Seat.VOTER, works=bool(each.leader)) for each in present
-        )
-        first = evidence.rebuilt.revision if evidence.rebuilt else 0
-        returned = ReturnedCluster(
-            runs=self.do_old_members_run,
-            serves=any(member.has_leader for member in evidence.returned),
-            is_new_one_used=any((each.revision or 0) > first for each in present),
-        )
-        self.symptoms = ClusterSymptoms(
-            tuple(members),
-            has_quorum=any(each.leader for each in present),
-            histories=self.picture.histories,
-            returned=returned,
-        )
+        members = []
+        for member in self.members:
+            if not member.installed and self.peer_urls_of_strangers.intersection(member.peer_urls):
+                member = replace(member, standing=Standing.SILENT, host=HostAccess.SILENT)
+            members.append(member)
+        self.diagnosis = replace(self.diagnosis, members=tuple(members))
+        self.facts = replace(self.facts, strangers=tuple(each.name for each in self.strangers))
 
     @property
     def do_old_members_run(self) -> bool:
@@ -180,7 +136,7 @@ class ServiceMembers(ForeignMembers):
         if step is None or is_local or not (concerns_all and self.may_look_further):
             return step
         is_stuck = isinstance(step, ManualTask) and not is_split
-        if is_stuck and any(member.failed and member.failed.faults for member in self.members):
+        if is_stuck and any(member.faults for member in self.members):
             return step  # its cause is here
         if not self.unnamed_hosts():
             return step
@@ -261,7 +217,7 @@ class ServiceMembers(ForeignMembers):
         It needs new ones if their dates block connections, or moved members have unusable ones.
         Issuing them in place takes --ca-key. Return False if the members' files cannot be edited.
         """
-        has_moved = self.symptoms.has_moved
+        has_moved = have_all_moved(self.diagnosis)
         lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
         can_issue = self.leaves and self.cluster.ca_key
         return self.has_files and bool(lacks_certificates) and not can_issue
@@ -291,7 +247,7 @@ class ServiceMembers(ForeignMembers):
         picture, evidence = self.picture, self.diagnosis.evidence
         is_unmanaged = any(not member.manager.can_start for member in evidence.installed)
         has_other_cause = (
-            picture.histories or may_recover(picture, self.symptoms) or fault.rule == NO_LOGIN
+            picture.histories or may_recover(picture, self.diagnosis) or fault.rule == NO_LOGIN
         )
         task = super().task(fault)
         read = {member.name for member in self.members if member.installed}

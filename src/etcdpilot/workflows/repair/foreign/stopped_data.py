@@ -16,15 +16,21 @@ from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Repair
-from etcdpilot.model.repair_picture import Cure, Seat
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Picture,
+    Seat,
+    ServiceState,
+)
 from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.planning.checks.stops import in_deleted_files
-from etcdpilot.planning.repair.classifier import classify
-from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -115,9 +121,11 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
             any(not survivor.source.alarms for survivor in survivors.usable)
             and not survivors.damaged
         )
-        member = MemberSymptoms(name, Seat.VOTER, is_spoiled=not is_sound)
-        is_given_up = bool(run.backup) or REBUILD in run.options
-        picture = classify(ClusterSymptoms((member,), has_quorum=False, is_given_up=is_given_up))
+        data = Data.UNKNOWN if is_sound else Data.UNUSABLE
+        member = MemberPicture(name, HostState.UP, ServiceState.DOWN, data, Seat.VOTER)
+        picture = Picture((member,), has_quorum=False)
+        if run.backup or REBUILD in run.options:
+            picture = picture.giving_up([name])
         return next(moves(picture)).cure is Cure.REBUILD
 
     run.user.tell("checking that nothing starts etcd with this data", "… ")

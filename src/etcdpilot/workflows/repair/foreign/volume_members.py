@@ -3,7 +3,6 @@
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager
-from copy import replace
 from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies
@@ -15,9 +14,8 @@ from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, STOPS_CLUSTER, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
-from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_place
@@ -38,7 +36,6 @@ class VolumeMembers(ForeignMembers, ABC):
     data: Mapping[str, MemberData]  # a shell beside each volume
     namespace = ""  # of its lock
     about_to_stop: tuple[str, ...] = ()  # when a rejoin resumes a rollout, so they cannot watch it
-    volume_copies: tuple[DataCopy, ...] = ()
 
     @abstractmethod
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
@@ -97,13 +94,8 @@ class VolumeMembers(ForeignMembers, ABC):
         """Tell whether the members' volumes allow a rebuild."""
 
     def honour_choice(self, run: RepairRun) -> None:
-        """Tell the classifier whose data --member keeps, and which copies the quorum may lack.
-
-        So that member is never discarded, unless the others have its writes.
-        """
-        copies = (*self.diagnosis.evidence.copies, *self.volume_copies)
-        unproven = tuple(copy.name for copy in copies if copy.fate is not Relation.CONTAINS)
-        self.symptoms = replace(self.symptoms, named=run.named, unproven=unproven)
+        """Never discard the member that --member names, unless the others have its writes."""
+        self.wishes = Wishes(run.named)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Make a repair: on the volumes under their lock, or else as the base class does."""
@@ -165,7 +157,7 @@ class VolumeMembers(ForeignMembers, ABC):
             opened.change_volumes = partial(take_and_note, rejoin, name, state)
             if rejoin.keeps_volume:
                 opened.volumes = self.data
-            opened.volume_copies = self.volume_copies
+            opened.volume_copies = self.facts.volume_copies
             if not run.dry_run:
                 await held.enter_async_context(hosts_locked(opened, state))
             try:

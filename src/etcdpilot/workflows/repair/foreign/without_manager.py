@@ -4,15 +4,15 @@ import sys
 from collections.abc import Sequence
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.faults.matched_members import MatchedMember
 from etcdpilot.diagnosing.printed_steps import advised_cluster
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, instruct
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.judged_advice import judged_advice
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.spec.managers import setting_aside
 
 
-def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvidence) -> Remedy:
+def steps_around_data_dir(members: Sequence[MemberView], evidence: ClusterEvidence) -> Remedy:
     """Return the steps of a rebuild by hand, for members that only a person starts.
 
     They stop all members, run `repair --data-dir` on the one with the newest log, and let the rest
@@ -48,7 +48,7 @@ def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvi
     )
 
 
-def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
+def joining_again(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     """Return the steps by which a person renames a member's data, and adds it to the new cluster.
 
     With its old data, it would continue the old cluster.
@@ -58,10 +58,7 @@ def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
         for folder in filter(None, (f"{installed.data}/member", installed.path("wal-dir"))):
             rename = setting_aside(folder, evidence.now)
             renames.append(Command.shell("test ! -e {} || {}", folder, rename.words))
-    urls: list[str] = []
-    for listed in evidence.members:
-        if listed.name == member.name and listed.entry:
-            urls += listed.entry.peer_urls
+    urls = list(member.entry.peer_urls if member.entry else ())
     if installed:
         urls += installed.urls("initial-advertise-peer-urls")
     there = installed.machine.name if installed else "its host"
@@ -77,7 +74,7 @@ def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def progress_of(member: MatchedMember, evidence: ClusterEvidence) -> tuple[int, int]:
+def progress_of(member: MemberView, evidence: ClusterEvidence) -> tuple[int, int]:
     """Return the term and the index at which a member's log ends, for finding the newest data.
 
     The files of a running member are not read, so one that runs and does not answer counts as the
@@ -87,5 +84,4 @@ def progress_of(member: MatchedMember, evidence: ClusterEvidence) -> tuple[int, 
         return status.raft_term, status.raft_index
     if member.installed and member.installed.process:
         return sys.maxsize, 0
-    data = member.failed.data if member.failed else None
-    return (data.log.term, max(data.logged, data.applied)) if data else (0, 0)
+    return member.data.log.term, max(member.data.logged, member.data.applied)

@@ -48,7 +48,7 @@ from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.model.units import time_text
-from etcdpilot.planning.checks.data import host_name, lost_data
+from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data, only_writer
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
@@ -497,6 +497,6 @@ def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:
     """
     unusable = set(picture.names(lambda member: member.data is Data.UNUSABLE))
     unusable = {
-        each for each in unusable if host_name(each, inputs.observed) in inputs.observed.reachable
+        each for each in unusable if inputs.observed.host_name(each) in inputs.observed.reachable
     }
     return unusable - lost_data(inputs).keys() - set(moved_members(inputs))

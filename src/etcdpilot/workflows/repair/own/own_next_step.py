@@ -4,11 +4,12 @@ The table needs a cluster that exists, a current state and a login. Each of thes
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from copy import replace
 
 from etcdpilot.clusterfile.loaded import FilePlace
+from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import SHARED_STATE_UNUSABLE
@@ -19,16 +20,18 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, HostState, Move
+from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture
 from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_state
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.returned import returned_names
-from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.classifier import Wishes, classify
 from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
+from etcdpilot.planning.repair.member_verdicts import PlatformFacts
 from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
@@ -50,7 +53,6 @@ from etcdpilot.workflows.repair.own.backups import recovery_on_old_host, with_be
 from etcdpilot.workflows.repair.own.goal import RepairGoal, displaced_members, goal_of
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from etcdpilot.workflows.repair.own.own_moves import NEW_CA, OwnMoves
-from etcdpilot.workflows.repair.own.own_symptoms import own_symptoms
 from etcdpilot.workflows.repair.space import with_space_forecast
 
 MOST_REDIAGNOSES = 2  # the first may show that members have moved, which changes the goal
@@ -93,15 +95,41 @@ async def own_platform(
         restore = None if diagnosis.is_bad else unfinished(context.state)
         if restore and restore.started:
             operations += (OpenOperation.of_restore(restore),)  # interrupted in its last checks
-        symptoms = own_symptoms(diagnosis, inputs, operations, run.attempts if run else Attempts())
-        gone = await recorded_as_gone(context, symptoms, run.lost if run else ())
-        lost = (*symptoms.lost, *gone)
-        picture = classify(replace(symptoms, named=run.named if run else (), lost=lost))
+        planned = diagnosis
+        if inputs is not diagnosis.inputs:  # moves must name the members as plans do
+            members = member_views(diagnosis.evidence, inputs)
+            planned = replace(diagnosis, inputs=inputs, members=members)
+        gone = await recorded_as_gone(context, planned, run.lost if run else ())
+        wishes = Wishes(run.named if run else (), tuple(gone))
+        picture = own_picture(planned, operations, run.attempts if run else Attempts(), wishes)
         new_hosts = run.new_hosts if run else []
         hosts_in_file = {member.name: member.host for member in cluster.wanted.members}
         moves = OwnMoves(diagnosis, inputs, operations, new_hosts, hosts_in_file, gone)
         machine = inputs.wanted.abilities.machine
         yield OwnMembers(goal, context, diagnosis, inputs, picture, moves, machine)
+
+
+def own_picture(
+    diagnosis: Diagnosis, operations: Sequence[OpenOperation], attempts: Attempts, wishes: Wishes
+) -> Picture:
+    """Classify a diagnosis with the open operations, and the last lines of leaving members.
+
+    A diagnosis does not read those logs. An interrupted restore has had its word about lost hosts.
+    """
+    inputs = diagnosis.inputs
+    assert inputs is not None
+    crashed = []
+    for member in diagnosis.members:
+        host = inputs.observed.reachable.get(inputs.observed.host_name(member.name))
+        crash = log_report(host.service.log_tail).crash if host and not member.stays else None
+        if crash and crash.fault.spoils_data:
+            crashed.append(member.name)
+    restore = next((operation.restore for operation in operations if operation.restore), None)
+    if restore:
+        wishes = replace(wishes, lost=(*restore.lost, *wishes.lost))
+    is_rescuing = any(operation.kind is OperationKind.RESCUE for operation in operations)
+    facts = PlatformFacts(unusable=crashed, is_rebuilding=bool(restore), is_rescuing=is_rescuing)
+    return classify(diagnosis, attempts, wishes, facts)
 
 
 async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> PlanningInput:

@@ -15,8 +15,6 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.observing.starts.log_endings import log_report
-from etcdpilot.planning.repair.classifier import classify_member
-from etcdpilot.planning.repair.symptoms import PlatformTraits
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair.foreign import chart_pods
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers, is_unusable
@@ -59,13 +57,13 @@ def outage(report):
 
 
 def second_pod(chart):
-    cluster = replace(chart.symptoms, traits=PlatformTraits(starts_itself=True))
-    return classify_member(chart.symptoms_of(advisers_of(chart.diagnosis.evidence)[1]), cluster)
+    chart.judge_by_volumes()
+    return chart.picture.member("m2")
 
 
 def chart_with(evidence, *findings, unusable=(), has_claims=True):
     chart = ChartMembers(cluster_of(evidence), diagnosed(evidence, *findings), Attempts())
-    chart.data = {"m2": Mock(place=seen(2).location)}
+    chart.data = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
     chart.unusable, chart.volumes = unusable, Mock(has_claims=has_claims)
     return chart
 
@@ -126,7 +124,7 @@ def test_a_pod_with_a_usable_volume_is_left_to_kubernetes(evidence, expected):
 def test_an_unusable_volume_is_spent_only_if_the_quorum_can_do_without_it(copy, expected):
     evidence = failing(CRASHED, copies=(DataCopy("m1", "c1", leader=1),))
     chart = chart_with(evidence, unusable=["m2"])
-    chart.volume_copies = (copy,)
+    chart.facts = replace(chart.facts, volume_copies=(copy,))
     assert second_pod(chart) == pictured("m2", expected)
 
 
@@ -169,7 +167,7 @@ async def test_sound_volumes_stay_unless_the_user_names_them(
     chart = chart_with(outage(WAITING))
     chart.lock = nullcontext
     found = Mock(group=Mock(repair_note=note, stateful_set={}))
-    await chart.complete_symptoms(found, unattended(), requested)
+    await chart.prepare(found, unattended(), requested)
     assert list(chart.picture.names(lambda each: each.must_rejoin)) == unusable
     assert chart.picture.is_rebuilding is is_rebuilding
 
@@ -232,7 +230,7 @@ async def test_the_volume_of_a_survivor_shows_who_was_removed(monkeypatch, survi
     leaderless = member(1, read=SILENT, status={"leader": 0})
     chart = chart_with(in_pods(failed=(leaderless, dead(2, SILENT), dead(3, SILENT))))
     chart.lock = nullcontext
-    await chart.complete_symptoms(Mock(group=Mock(repair_note="", stateful_set={})), unattended())
+    await chart.prepare(Mock(group=Mock(repair_note="", stateful_set={})), unattended())
     assert list(chart.unusable) == unusable
     assert chart.picture.can_have_quorum is ("m2" not in unusable)
 

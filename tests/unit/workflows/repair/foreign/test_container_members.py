@@ -54,7 +54,7 @@ async def containers(evidence, *findings, attempts=None, stamp=""):
     with patch(
         "etcdpilot.workflows.repair.foreign.containers.look", AsyncMock(return_value=states)
     ):
-        await platform.complete_symptoms(volumes_of(evidence.installed))
+        await platform.prepare(volumes_of(evidence.installed))
     return platform
 
 
@@ -214,7 +214,9 @@ async def test_a_quorum_is_given_up_only_for_the_named_member(seen_as, fate, opt
     platform = await containers(one_down(STOPPED, copies=(copy_of(2, fate),)))
     platform.honour_choice(unattended(options))
     assert (
-        with_wishes(seen_as, platform.symptoms).names(lambda each: each.data is Data.GIVEN_UP)
+        with_wishes(seen_as, platform.diagnosis, platform.wishes, platform.facts).names(
+            lambda each: each.data is Data.GIVEN_UP
+        )
         == given_up
     )
 

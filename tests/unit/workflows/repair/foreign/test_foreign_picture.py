@@ -2,14 +2,12 @@
 
 from copy import replace
 
-from etcdpilot.diagnosing.faults.matched_members import matched_members
 from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.planning.repair.classifier import classify
-from etcdpilot.workflows.repair.foreign.foreign_symptoms import foreign_symptoms
 from etcdpilot.workflows.repair.interface import Attempts
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -38,9 +36,7 @@ START = ServiceEdit(M2, "etcd.service")
 def classified(evidence, *findings, attempts=None):
     evidence = replace(evidence, installed=evidence.installed or three())
     diagnosis = diagnosed(evidence, *findings)
-    return classify(
-        foreign_symptoms(diagnosis, matched_members(evidence), attempts or Attempts())
-    ).member("m2")
+    return classify(diagnosis, attempts or Attempts()).member("m2")
 
 
 def beside_quorum(copy):
@@ -135,7 +131,5 @@ def test_an_attempt_counts_only_if_it_has_touched_the_member(start, attempts, ex
 
 def test_the_members_of_another_history_are_in_the_picture():
     evidence = cluster_evidence(copies=(SERVING, DataCopy("rival", "c2")))
-    members = classify(
-        foreign_symptoms(diagnosed(evidence), matched_members(evidence), Attempts())
-    ).members
+    members = classify(diagnosed(evidence), Attempts()).members
     assert members[3:] == (pictured("rival", "WORKS UNKNOWN OUT"),)

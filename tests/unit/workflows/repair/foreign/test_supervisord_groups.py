@@ -82,7 +82,7 @@ async def test_an_edit_that_is_not_loaded_is_refused_before_any_change(path):
     member = supervised(reread="store: changed")
     evidence = one_down(seen(2), installed=(member,))
     platform = ServiceMembers(cluster_of(evidence), diagnosed(evidence, fault()), Attempts())
-    await platform.complete_symptoms(None)
+    await platform.prepare(None)
     repair = Repair(fault(), Remedy(), means=Means.DATA, rejoining=("m2",))
     paths = {
         "start": ForeignMember(member).start,

@@ -5,7 +5,7 @@ from copy import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from etcdpilot.diagnosing.faults.start_faults import FailedMember
+from etcdpilot.diagnosing.member_views import silent_hosts
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
@@ -15,11 +15,12 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.classifier import Wishes
+from etcdpilot.planning.repair.member_verdicts import MemberJudge
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own.own_symptoms import own_symptoms, silent_hosts
+from etcdpilot.workflows.repair.own.own_next_step import own_picture
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (
     DATA,
@@ -51,12 +52,17 @@ def compared(fate):
     return {"copies": (DataCopy(A, "c5", fate=fate),)}
 
 
-def classified(observed, evidence=(), operations=(), attempts=None):
+def classified(observed, evidence=(), operations=(), attempts=None, faults=()):
     standings = enumerate(map(observed.observed.membership.standing_of, NAMES), 1)
     answers = cluster_evidence(*(dead(number) for number, each in standings if not each.works))
     members = [replace(each, name=NAMES[at]) for at, each in enumerate(answers.members)]
-    diagnosis = diagnosed(replace(answers, members=members, managed=True, **dict(evidence)))
-    return classify(own_symptoms(diagnosis, observed, operations, attempts or Attempts()))
+    diagnosis = diagnosed(
+        replace(answers, members=members, managed=True, **dict(evidence)), inputs=observed
+    )
+    if faults:
+        first, *others = diagnosis.members
+        diagnosis = replace(diagnosis, members=(replace(first, faults=faults), *others))
+    return own_picture(diagnosis, operations, attempts or Attempts(), Wishes())
 
 
 @cases(
@@ -113,13 +119,10 @@ def test_a_member_is_classified_by_its_host_and_its_data(host, states, evidence,
     },
 )
 def test_a_member_that_works_between_crashes_rejoins_only_if_it_can_be_spared(
-    monkeypatch, states, kind, expected
+    states, kind, expected
 ):
-    failed = FailedMember(A, seen(1), None, True, True, (Crash("", kind, ""),))
-    monkeypatch.setattr(
-        "etcdpilot.workflows.repair.own.own_symptoms.failed_members", lambda _: [failed]
-    )
-    assert classified(inputs(states=states)).member(A) == pictured(A, expected)
+    seen_as = classified(inputs(states=states), faults=(Crash("", kind, ""),))
+    assert seen_as.member(A) == pictured(A, expected)
 
 
 @cases(
@@ -228,6 +231,6 @@ def test_a_pod_without_a_node_is_silent_unless_a_change_may_be_at_fault(
 def test_a_new_address_rules_out_data_only_if_no_quorum_can_form(
     monkeypatch, refusals, moved, expected
 ):
-    monkeypatch.setattr(f"{own_symptoms.__module__}.new_address_refusals", lambda _: refusals)
-    monkeypatch.setattr(f"{own_symptoms.__module__}.moved_members", lambda _: moved)
+    monkeypatch.setattr(f"{MemberJudge.__module__}.new_address_refusals", lambda _: refusals)
+    monkeypatch.setattr(f"{MemberJudge.__module__}.moved_members", lambda _: moved)
     assert classified(inputs(states="ddd")).member(A) == pictured(A, expected)

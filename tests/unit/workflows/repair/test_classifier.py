@@ -2,13 +2,13 @@
 
 from copy import replace
 
-from etcdpilot.diagnosing.faults.matched_members import MatchedMember
-from etcdpilot.diagnosing.faults.start_faults import FailedMember
+from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.state.member_state import Standing
@@ -16,20 +16,35 @@ from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.next_step import blocking_disk_fault
-from etcdpilot.workflows.repair.symptoms import blocks_rejoin, cluster_symptoms, member_symptoms
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
-from tests.unit.workflows.repair.broken_clusters import after, copy_of, diagnosed, fault
+from tests.unit.workflows.repair.broken_clusters import (
+    M2,
+    after,
+    copy_of,
+    diagnosed,
+    fault,
+    installed,
+)
 
 HEALTHY, ONE_DOWN = cluster_evidence(), one_down(seen(2))
 EXPIRED = fault("TLS-001", where="m1", stops=True)
-STARTED = after(Cure.START)
+START = ServiceEdit(M2, "etcd.service")
+STARTED = after(Cure.START, START)
 
 
 def classified(standing, diagnosis, attempts):
-    member = member_symptoms(MatchedMember("m2", Seat.VOTER, standing), diagnosis, attempts)
-    return classify(cluster_symptoms(diagnosis, [member])).member("m2")
+    """Classify m2 as an examined member with this standing, whose unit this run has touched."""
+    member = MemberView(
+        "m2",
+        Seat.VOTER,
+        standing,
+        host=HostAccess.READ,
+        installed=installed(2),
+        examination=seen(2),
+    )
+    return classify(replace(diagnosis, members=(member,)), attempts).member("m2")
 
 
 @cases(
@@ -60,7 +75,7 @@ def test_data_is_sound_only_if_a_comparison_has_proved_it(copies, data):
         "stalled": (Standing.STALLED, [], Attempts(), "HUNG"),
         "started in vain": (Standing.DOWN, [fault()], STARTED, "FAILS"),
         "stalled again": (Standing.STALLED, [], STARTED, "FAILS"),
-        "another was started": (Standing.DOWN, [], after(Cure.START, name="m3"), "DOWN"),
+        "another was started": (Standing.DOWN, [], after(Cure.START, START, name="m3"), "DOWN"),
         "its port is taken": (Standing.DOWN, [fault("CLU-034")], STARTED, "DOWN"),
         "the cause is another's": (
             Standing.DOWN,
@@ -72,7 +87,7 @@ def test_data_is_sound_only_if_a_comparison_has_proved_it(copies, data):
         "two causes": (Standing.DOWN, [EXPIRED, fault("CLU-034")], STARTED, "DOWN"),
         "it finds no leader": (Standing.NO_LEADER, [], STARTED, "DOWN"),
         "it may be cut off": (Standing.SILENT, [], STARTED, "HUNG"),
-        "rejoined in vain": (Standing.DOWN, [], after(Cure.REJOIN), "STUCK"),
+        "rejoined in vain": (Standing.DOWN, [], after(Cure.REJOIN, Rejoin(M2)), "STUCK"),
     },
 )
 def test_a_member_fails_only_after_a_start_and_without_a_cause(
@@ -98,8 +113,10 @@ def test_no_member_counts_as_failing_without_a_quorum():
     },
 )
 def test_no_member_rejoins_where_an_empty_one_could_not_start(kind, host, is_blocked):
-    failed = FailedMember("m2", seen(2, **host), None, True, False, (Crash("", kind, ""),))
-    assert blocks_rejoin(failed) is is_blocked
+    failed = MemberView(
+        "m2", Seat.VOTER, Standing.DOWN, examination=seen(2, **host), faults=(Crash("", kind, ""),)
+    )
+    assert failed.blocks_rejoin is is_blocked
 
 
 def alarmed(kind):
@@ -123,9 +140,8 @@ def alarmed(kind):
     },
 )
 def test_the_picture_has_the_faults_of_the_whole_cluster(diagnosis, changes):
-    assert classify(cluster_symptoms(diagnosis, ())) == replace(
-        Picture((), has_quorum=True), **changes
-    )
+    of_cluster = replace(classify(diagnosis, Attempts()), members=())
+    assert of_cluster == replace(Picture((), has_quorum=True), **changes)
 
 
 @cases(
