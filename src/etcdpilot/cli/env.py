@@ -8,7 +8,7 @@ import click
 
 from etcdpilot.console.advice import say, warn
 from etcdpilot.console.groups import flag
-from etcdpilot.console.selecting.endpoints import environment_of, urls_of
+from etcdpilot.console.selecting.endpoints import absolute, environment_of, urls_of
 from etcdpilot.console.selecting.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
@@ -44,13 +44,13 @@ def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | No
         print_helm_values(call, consumer)
         return
     chosen = call.choose_cluster()
-    if chosen.access:
-        print_access(chosen, chosen.access, consumer)
-        return
     if kubernetes is not None:
         warn_if_too_old(chosen, kubernetes)
     if consumer is not None:
         print_parameters(chosen, consumer)
+        return
+    if chosen.access:
+        print_access(chosen, chosen.access)
         return
     click.echo(
         "# etcdctl refuses flags that repeat these variables, such as --endpoints with ETCDCTL_ENDPOINTS."
@@ -81,27 +81,13 @@ def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | No
         click.echo(f"# etcdctl of this cluster's version: {tool}")
 
 
-def print_access(chosen: Cluster, given: ClientAccess, consumer: str | None) -> None:
-    from etcdpilot.model.spec.consumers import Program
-    from etcdpilot.rendering import consumers
-
-    variables = environment_of(given)
-    if consumer is not None:
-        paths = (variables.get(f"ETCDCTL_{name}", "") for name in ("CACERT", "CERT", "KEY"))
-        urls = chosen.pods.config.endpoints if chosen.pods else urls_of(given)
-        access = consumers.ConsumerAccess(urls, *paths)
-        for line in consumers.consumer_lines(Program(consumer), access):
-            click.echo(line)
-        if consumer == Program.APISIX.value:
-            for step in consumers.first_steps(Program.APISIX, access):
-                say("# " + step)
-        return
+def print_access(chosen: Cluster, given: ClientAccess) -> None:
     if chosen.pods is not None:
         from etcdpilot.workflows.context.over_pods import etcdctl_lines
 
         click.echo("\n".join(etcdctl_lines(chosen.pods)))
         return
-    for name, value in variables.items():
+    for name, value in environment_of(given).items():
         click.echo(f"export {name}={shlex.quote(value)}")
     if given.user:
         click.echo("# Export the password too, as ETCDCTL_PASSWORD.")
@@ -113,12 +99,20 @@ def print_parameters(chosen: Cluster, consumer: str) -> None:
     from etcdpilot.rendering import consumers
 
     program = Program(consumer)
-    paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
-    access = consumers.ConsumerAccess(urls_for_clients(chosen.wanted), *paths)
-    access = with_server_name(chosen, program, access)
-    for line in consumers.consumer_lines(program, with_login(chosen, program, access)):
+    if given := chosen.access:
+        urls = chosen.pods.config.endpoints if chosen.pods else urls_of(given)
+        files = map(absolute, (given.cacert, given.cert, given.key))
+        access = logged_in = consumers.ConsumerAccess(urls, *files)
+        steps = consumers.first_steps(program, access) if program is Program.APISIX else ()
+    else:
+        paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
+        access = consumers.ConsumerAccess(urls_for_clients(chosen.wanted), *paths)
+        access = with_server_name(chosen, program, access)
+        logged_in = with_login(chosen, program, access)
+        steps = (*needed, *consumers.first_steps(program, access))
+    for line in consumers.consumer_lines(program, logged_in):
         click.echo(line)
-    for step in (*needed, *consumers.first_steps(program, access)):
+    for step in steps:
         say("# " + step)
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from copy import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -19,7 +17,6 @@ from etcdpilot.console.selecting.endpoints import opened, print_note
 from etcdpilot.console.selecting.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.sentences import clean
-from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.log_readers import LogReader
@@ -75,7 +72,9 @@ def logs(
             print_note(f"Nothing could be read from {log.source}.")
 
     async def show() -> None:
-        async with reader_for(chosen, member) as reader:
+        """Ask no etcd: logs matter most when none answers."""
+        async with opened(chosen.without_login(), needs_members=False) as context:
+            reader = workflow.reader_of(context, member)
             if not follow:
                 return await show_end(reader)
             async for line in workflow.follow(reader, entries):
@@ -94,18 +93,6 @@ def parse_time(since: str) -> datetime | None:
         return moment_of(since, datetime.now(UTC)).time
     except ValueError as error:
         raise click.BadParameter(clean(str(error)), param_hint="--since") from None
-
-
-@asynccontextmanager
-async def reader_for(chosen: Cluster, member: str) -> AsyncIterator[LogReader]:
-    """Asks no etcd: logs matter most when none answers."""
-    from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
-
-    if not chosen.owns_configuration:
-        yield installed_reader(chosen.installed, member)
-        return
-    async with opened(chosen.without_login()) as context:
-        yield reader_of(context, member)
 
 
 def text_of(line: LogLine, *, raw: bool) -> str:

@@ -51,12 +51,10 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
 async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any], list[Any]]:
     from etcdpilot.backups.save import Saved
     from etcdpilot.workflows.backup import backup_schedule
-    from etcdpilot.workflows.context import cluster_context
 
     kept: list[Any] = []
     failed: list[Any] = []
-    chosen = where.chosen
-    async with cluster_context.open_cluster(chosen.wanted, chosen.state) as context:
+    async with where.chosen.open() as context:
         async for each in backup_schedule.collect(context, where.store):
             if isinstance(each, Saved):
                 kept.append(each)

@@ -15,7 +15,6 @@ import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, columns
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -30,7 +29,6 @@ from etcdpilot.observing.installed.own_machine import find_own_containers, find_
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.workflows.change.running_cluster import as_it_serves
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import (
     LOGIN_SECONDS,
     CopySite,
@@ -67,8 +65,8 @@ async def selected_sites(
             raise SpecError(what)
         yield [directory_site(data_dir, wal_dir)], None
     elif (cluster := call.choose_cluster()).owns_configuration:
-        wanted = as_it_serves(cluster.wanted, cluster.state)  # a copy is known by its peer URLs
-        async with open_cluster(wanted, cluster.state) as context:
+        serving = as_it_serves(cluster)  # a copy is known by its peer URLs
+        async with serving.without_login().open() as context:
             context.hosts.login_seconds = login_seconds
             yield await sites_of(context), context.state
     else:
@@ -115,14 +113,20 @@ async def selected_copies(
     if cluster is None or cluster.has_file:
         return kept
     # Without a cluster file, there is a state directory for each ID that the cluster has had.
-    with suppress(EtcdpilotError, TimeoutError):
-        async with asyncio.timeout(seconds), opened(cluster) as context:
-            kept.cluster_ids = (context.identity.cluster_id,)
+    kept.cluster_ids = await answered_ids(cluster) or kept.cluster_ids
     for cluster_id in known_ids(kept):
         kept.add_kept(copies_in_state(state_home() / "clusters" / cluster_id))
     unread = dict(cluster.found.unread_hosts) if cluster.found else {}
     kept.unexamined |= unread if sites else {"the cluster": NO_HOSTS}
     return kept
+
+
+async def answered_ids(cluster: Cluster) -> tuple[str, ...]:
+    """Return the cluster ID that the members report, or none if they do not answer soon."""
+    with suppress(EtcdpilotError, TimeoutError):
+        async with asyncio.timeout(scaled(LOGIN_SECONDS)), cluster.open() as context:
+            return (context.identity.cluster_id,)
+    return ()
 
 
 def known_ids(kept: Inventory) -> set[str]:

@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.recovery.kept_copies import answered_ids
 from etcdpilot.console.selecting.cluster_selection import NoClusterFile
-from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.console.text import clean, columns, mark
-from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.member_snapshots import MemberSnapshot, MemberSnapshots, SnapshotOrigin
 from etcdpilot.model.units import size, time_text
 from etcdpilot.workflows.backup.latest_on_members import LatestSearch, places_of
-from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.copy_sites import LOGIN_SECONDS
 from etcdpilot.workflows.context.member_snapshots import (
     SnapshotPlaces,
     installed_places,
@@ -39,21 +35,14 @@ tell = partial(say, err=True)
 async def selected_places(call: Invocation) -> AsyncIterator[SnapshotPlaces]:
     """Yield the places of the selected cluster. No member needs to run."""
     cluster = call.choose_cluster()
-    if not cluster.owns_configuration:
-        yield await places_without_state(cluster)
-    else:
+    if cluster.owns_configuration:
         async with places_of(cluster) as places:
             yield places
-
-
-async def places_without_state(cluster: Cluster) -> SnapshotPlaces:
-    """Read the places from the hosts. If there are any, ask the members for their cluster ID."""
+        return
     places = await installed_places(cluster.installed)
-    if places.places:
-        with suppress(EtcdpilotError, TimeoutError):
-            async with asyncio.timeout(scaled(LOGIN_SECONDS)), opened(cluster) as context:
-                return replace(places, cluster_ids=(context.identity.cluster_id,))
-    return places
+    if places.places and (cluster_ids := await answered_ids(cluster)):
+        places = replace(places, cluster_ids=cluster_ids)
+    yield places
 
 
 @asynccontextmanager

@@ -31,7 +31,6 @@ from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import installed_sites
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.kept_copies import copies_in_state
@@ -78,7 +77,7 @@ def history_with_file(cluster: Cluster, kept: Inventory) -> History:
 async def present_id(cluster: Cluster) -> str:
     """Return the cluster ID of a member that has a leader, or "" if none answers."""
     with suppress(EtcdpilotError):
-        async with open_cluster(cluster.wanted, cluster.state) as context:
+        async with cluster.without_login().open() as context:
             statuses = known_values((await statuses_of(context.connection)).items())
             return next((as_hex(x.cluster_id) for x in statuses.values() if x.leader), "")
     return ""

@@ -379,8 +379,7 @@ async def opened(
     if as_it_serves:
         from etcdpilot.workflows.change import running_cluster
 
-        wanted = running_cluster.as_it_serves(cluster.wanted, cluster.state)
-        cluster = replace(cluster, wanted=wanted, warnings=())
+        cluster = replace(running_cluster.as_it_serves(cluster), warnings=())
     async with cluster.open() as context:
         async with outdated_before_errors(context):
             yield context

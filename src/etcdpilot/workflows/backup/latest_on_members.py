@@ -49,7 +49,6 @@ from etcdpilot.workflows.backup.restore_checks import (
 )
 from etcdpilot.workflows.change.running_cluster import as_it_serves
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import LOGIN_SECONDS
 from etcdpilot.workflows.context.member_snapshots import SnapshotPlaces, own_places
 
@@ -250,8 +249,7 @@ async def places_of(cluster: Cluster) -> AsyncIterator[SnapshotPlaces]:
     if not cluster.wanted.abilities.has_timers:
         yield SnapshotPlaces()
         return
-    wanted = as_it_serves(cluster.wanted, cluster.state)
-    async with open_cluster(wanted, cluster.state) as context:
+    async with as_it_serves(cluster).without_login().open() as context:
         context.hosts.login_seconds = scaled(LOGIN_SECONDS)
         yield own_places(context)
 

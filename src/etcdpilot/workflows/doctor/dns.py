@@ -11,7 +11,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec, Dns
 from etcdpilot.observing.names import look_at_names
 from etcdpilot.planning.checks.names import name_findings, peers_in_dns
 from etcdpilot.workflows.change import planning_input
-from etcdpilot.workflows.context import cluster_context
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
@@ -29,7 +28,7 @@ async def check_records(
     """
 
     wanted = replace(chosen.wanted, bootstrap=domain_of(chosen.wanted, domain))
-    async with cluster_context.open_cluster(wanted, chosen.state, chosen.warnings) as context:
+    async with replace(chosen, wanted=wanted).open() as context:
         observed = await look_at_names(context.wanted, context.hosts)
         return observed, (
             *name_findings(context.wanted, observed),

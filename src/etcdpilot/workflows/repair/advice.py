@@ -163,11 +163,11 @@ async def step_after(
     diagnosis.
     """
     from etcdpilot.workflows.change.answers import status_of_cluster
-    from etcdpilot.workflows.context.cluster_context import open_cluster
     from etcdpilot.workflows.context.cluster_file import read_file
 
     wanted, _ = read_file(cluster.file)  # the command may have edited it
-    async with open_cluster(wanted, cluster.state) as context:
+    cluster = replace(cluster, wanted=wanted, warnings=())
+    async with cluster.open() as context:
         with suppress(TimeoutError):
             status = await asyncio.wait_for(status_of_cluster(context), scaled(GLANCE_SECONDS))
             # A status does not see certificates that only stop the next start.
@@ -181,4 +181,4 @@ async def step_after(
         needs_cluster = needs_start and not wanted.abilities.is_created_by_up
         if diagnosis.inputs is None or not (diagnosis.inputs.has_formed or needs_cluster):
             return None
-        return await advised_step(replace(cluster, wanted=wanted), context, diagnosis)
+        return await advised_step(cluster, context, diagnosis)
