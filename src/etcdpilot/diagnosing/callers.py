@@ -3,9 +3,9 @@
 from collections.abc import Collection
 
 from etcdpilot.diagnosing.cluster_state import members_of
+from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.state.client_addresses import ClientAddresses, place
-from etcdpilot.model.state.installed import THIS_MACHINE
 
 
 def consumers_calling(

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 # Another machine that connects to one of these connects to itself.
+THIS_MACHINE = "this machine"
 OWN_MACHINE = ("localhost", "::1", "0.0.0.0", "::")
 # The variables that send connections through a proxy.
 PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")

@@ -1,5 +1,7 @@
 """The cluster as a whole: whether it answers, and has a majority."""
 
+__lazy_modules__ = ["etcdpilot.model.spec.embedded_etcd"]
+
 from collections import defaultdict
 from collections.abc import Iterator
 from copy import replace

@@ -13,9 +13,9 @@ from subprocess import PIPE, Popen, TimeoutExpired
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.scripts.old_systems import portable
+from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.installed import THIS_MACHINE
 
 # The first directory counts.
 UNITS = (

@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.model.state.observation import Process
 
-THIS_MACHINE = "this machine"
-
 
 class MachineAccess(Protocol):
     """This machine, or a host over SSH."""

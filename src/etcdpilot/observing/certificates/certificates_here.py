@@ -4,6 +4,7 @@ too, so only their dates are read."""
 
 __lazy_modules__ = [
     "etcdpilot.hosts.foreign.this_machine",
+    "etcdpilot.model.state.installed",
     "etcdpilot.observing.installed.consumers",
 ]
 
@@ -16,12 +17,12 @@ from msgspec import Struct
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.managers import Kubeadm
-from etcdpilot.model.state.installed import THIS_MACHINE as THIS_MACHINE
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
 from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate, named_files
 from etcdpilot.observing.installed.consumers import consumers_in, files_on

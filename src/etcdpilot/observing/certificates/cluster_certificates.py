@@ -12,6 +12,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.transport.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
@@ -40,7 +41,7 @@ from etcdpilot.model.state.client_addresses import ClientAddresses
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE, of_consumers_here
+from etcdpilot.observing.certificates.certificates_here import of_consumers_here
 from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
     of_listed_consumer,

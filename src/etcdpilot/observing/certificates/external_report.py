@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import partial
 
 from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
-from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.addresses import THIS_MACHINE, is_own_machine
 from etcdpilot.model.advice import Act, Advice, Remedy, instruct
 from etcdpilot.model.code_names import (
     BAD_TLS_FILE,
@@ -25,7 +25,6 @@ from etcdpilot.model.reports.certificate_rows import CertificateReport, Certific
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.client_addresses import ClientAddresses, place
-from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.observing.certificates.certificates_here import CertificatesHere
 from etcdpilot.observing.certificates.consumer_trust import collect_trust
 from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used

@@ -1,5 +1,7 @@
 """Reads from files of a machine how other programs there use etcd: Kubernetes, Patroni, APISIX."""
 
+__lazy_modules__ = ["etcdpilot.model.state.installed"]
+
 import os
 import re
 import socket

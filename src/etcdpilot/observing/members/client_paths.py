@@ -18,7 +18,7 @@ from etcdpilot.etcd.transport.dialer import DETOURS
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.etcd.v2.v2_api import v2_store_at
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.addresses import MemberUrl, is_address, is_own_machine
+from etcdpilot.model.addresses import THIS_MACHINE, MemberUrl, is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.gateway import REFUSES_COMMON_NAMES, gateway_prefix
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
@@ -35,7 +35,6 @@ from etcdpilot.model.reports.client_paths import (
     PeerPorts,
 )
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.probes.pages import context_of, within_time
 from etcdpilot.observing.probes.ports import accepts_connections, unverifying_context

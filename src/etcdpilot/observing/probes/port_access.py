@@ -22,11 +22,10 @@ from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.hosts.setup.measurements import FIREWALL, KNOCK, measured
-from etcdpilot.model.addresses import MemberUrl, is_own_machine
+from etcdpilot.model.addresses import THIS_MACHINE, MemberUrl, is_own_machine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import clean
-from etcdpilot.model.state.installed import THIS_MACHINE
 
 # $1 the port, $2 a process in the member's network if that is not the host's.
 SOCKETS = r"""

@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import metrics_of, standing
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
 )
 from etcdpilot.model.spec.managers import Kubeadm
-from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.observing.installed.consumers import files_here, files_on, is_here
 from etcdpilot.observing.installed.host_views import with_host_view
 from etcdpilot.observing.installed.moved_nodes import moved_nodes
