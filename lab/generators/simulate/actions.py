@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
 from lab.generators.simulate import copy_faults, disasters, in_pods, learners, revoking, sharing
+from lab.generators.simulate.commands import FROM_BACKUP, REBUILD
 from lab.generators.simulate.declared_hosts import still_declared
 from lab.generators.simulate.drawing import DAYS, FAULTS
 from lab.generators.simulate.endings import lost_hosts
@@ -48,10 +49,24 @@ def prepare(user, action):
     if action.name in sharing.EVENTS:
         sharing.happen(user, action.name, action.pick)
         return None
+    if action.name in (REBUILD, FROM_BACKUP):
+        return rebuild_in_place(user, from_backup=action.name == FROM_BACKUP)
     if action.name.startswith("edit "):
         return edit(user, action.name.split()[1], action.pick) and "apply"
     arguments = arguments_of(user, action.name, action.pick)
     return None if arguments is None else f"{action.name} {arguments}"
+
+
+def rebuild_in_place(user, *, from_backup):
+    """Return the command with all answers, as a user types it who has no cluster file."""
+    command = "repair --yes --rebuild" + "".join(f" --lost {x['name']}" for x in lost_hosts(user))
+    if not from_backup:
+        return command
+    if not user.site.last_backup:
+        user.type(f"backup save {arguments_of(user, 'backup save', 0)}")
+    return (
+        user.site.last_backup and f"{command} --accept-data-loss --backup {user.site.last_backup}"
+    )
 
 
 def new_name(user):
@@ -250,13 +265,15 @@ def fault(user, name, pick):
                 # A unit without a guard would start an empty member, which is not our doing.
                 service.is_enabled &= (
                     name == "stop"
+                    or machine.is_foreign
                     or machine.unit("etcd") is None
                     or bool(machine.unit("etcd").guard)
                 )
             if name == "wipe":
                 machine.data = {path: data for path, data in machine.data.items() if "." in path}
+                machine.staged, machine.blocked = {}, set()
                 world.promises.forget_destroyed(world.machines.values())
-        case "damage" if user.site.variant.origin != "external":  # only its owner can repair that
+        case "damage" if not user.site.variant.is_only_api:  # only its owner can repair that
             user.say(f"{who} crashes with a damaged database")
             for service in machine.services.values():
                 world.end_process(service)
@@ -323,7 +340,11 @@ def bring_back(user, machines):
 
 def is_past_the_last_look(user):
     """The only time at which a recovery may drop the writes of a host that returns: the restored
-    data is in place, and it has recorded that the new members may have started."""
+    data is in place, and it has recorded that the new members may have started. A rebuild in place
+    looks for the last time when it has written the new files."""
+    if user.site.variant.is_over_ssh:
+        machines = user.world.machines.values()
+        return any("stamp" in staged for each in machines for staged in each.staged.values())
     return sharing.starting(StateFolder(user.site.state)) is not None
 
 
@@ -339,7 +360,7 @@ def end_faults(user, *, hosts_return):
     if variant.tls == "given" and world.seconds > 300 * DAY:
         user.say("replaces the given certificates")
         user.site.issue_certificates()
-    if variant.origin == "external":
+    if variant.is_only_api:
         for machine in world.machines.values():
             if machine.is_on and any(machine.data.values()):
                 world.start(machine.service("etcd"))

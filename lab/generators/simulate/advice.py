@@ -11,6 +11,7 @@ from etcdpilot.cli.main import VERBS, main
 
 # A command ends its line, or stands between backticks. Two spaces separate it from a remark.
 SUGGESTED = re.compile(rf"(?:^ +|: +|`)etcdpilot ((?:{'|'.join(VERBS)})\b[^`\n]*?)(?=`|  |$)", re.M)
+OVER_SSH = {"--host", "--via"}
 SHELL = re.compile(r" [>|] .*")
 PLACEHOLDER = re.compile(r"[A-Z][A-Z-]+|.*…")
 
@@ -86,6 +87,10 @@ def why_unusable(words, typed):
     expected = parse(typed)[1]
     if "--endpoints" in options and "--endpoints" not in expected:  # an example for clients
         return ""
+    if is_salvage_of_files(words) or "[OPTIONS]" in words:  # the latter shows its usage
+        return ""
+    if accepted & OVER_SSH and OVER_SSH & set(typed) and not OVER_SSH & set(words):
+        return "selects another cluster: it names no host"
     for option in {"--file", "--state", "--endpoints"} & accepted:
         own, theirs = (
             each.get(option) and Path(each[option]).absolute() for each in (options, expected)
@@ -93,6 +98,10 @@ def why_unusable(words, typed):
         if own != theirs and not PLACEHOLDER.fullmatch(options.get(option, "")):
             return f"selects another cluster: its {option} is {options.get(option)}"
     return ""
+
+
+def is_salvage_of_files(words):
+    return words[:2] == ("recover", "data") and "--out" in words
 
 
 def removed_by_etcdctl(words):

@@ -21,6 +21,7 @@ from lab.generators.simulate.regrets import draw_regret
 from lab.generators.simulate.sequence import FAILED, live, shrink, story
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.unsettling import unsettled, unsettled_operator
+from lab.generators.simulate.without_file import draw_regret_without_file, draw_without_file
 from lab.support.regret.judge import tally
 
 DEAD_END_RATE = 2 / 3000  # any loss fails
@@ -49,6 +50,9 @@ def asked():
     parser.add_argument("--lost-hosts", action="store_true", help="repairs beside declared hosts")
     parser.add_argument("--learner", action="store_true", help="somebody adds a learner by hand")
     parser.add_argument("--regret", action="store_true", help="a mistake, and the printed way back")
+    parser.add_argument(
+        "--without-file", action="store_true", help="other people's units; also with --regret"
+    )
     parser.add_argument(
         "--settled", action="store_true", help="add no pending edits and no failed probes"
     )
@@ -139,6 +143,8 @@ def command(options):
     draw = draw_copies if options.copies else draw
     draw = draw_learner if options.learner else draw
     draw = draw_regret if options.regret else draw
+    if options.without_file:
+        draw = draw_regret_without_file if options.regret else draw_without_file
     draw = partial(draw_protected, draw) if options.protected else draw
     draw = partial(draw_guards, draw)
     draw = draw if options.settled else partial(draw_unsettled, draw)

@@ -40,6 +40,21 @@ OF_EXTERNAL_CLUSTERS = (
     *(name for name in CHANGING if name.startswith("member")),
     *("defrag", "recover nospace", "backup save"),
 )
+# `without_file.py` draws these, for members of somebody else's units.
+REBUILD, FROM_BACKUP, BOTH_LOOKS = "repair --rebuild", "repair --backup", "status and doctor"
+WITHOUT_FILE = {
+    "repair": 10,
+    REBUILD: 8,
+    FROM_BACKUP: 2,
+    "member add": 1,
+    "member remove": 1,
+    "member replace": 1,
+    "member promote": 0.3,
+    "member move-leader": 0.5,
+    "defrag": 0.5,
+    "recover nospace": 0.5,
+    "backup save": 1,
+}
 MAINTAINING = ("member stop", "member start")  # see `with_maintenance` in drawing.py
 REVOKING = ("pki revoke",)  # see `with_revocation` in unsettling.py
 # `sharing.py` draws them.

@@ -83,9 +83,10 @@ def run_by_hand(world, address, release, options):
             flags[f"{prefix}trusted-ca-file"] = f"{TLS}/ca.pem"
             flags[f"{prefix}client-cert-auth"] = "true"
     words = " ".join(f"--{name}={value}" for name, value in flags.items())
-    machine.files[f"{UNITS}/etcd.service"] = File(
-        f"[Service]\nExecStart=/usr/local/bin/etcd {words}\n".encode()
-    )
+    unit = f"[Service]\nExecStart=/usr/local/bin/etcd {words}\n"
+    if machine.is_foreign:
+        unit += "Restart=on-failure\nRestartSec=5\n\n[Install]\nWantedBy=multi-user.target\n"
+    machine.files[f"{UNITS}/etcd.service"] = File(unit.encode())
     machine.releases["/usr/local/bin"] = release
     service = machine.service("etcd")
     world.stop(service)

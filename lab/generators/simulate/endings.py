@@ -168,7 +168,7 @@ QUESTIONS = (
     Ending(
         "external-without-quorum",
         "Only the owner of the hosts can start or rebuild an external cluster.",
-        lambda user, _: user.site.variant.origin == "external" and not user.world.leader,
+        lambda user, _: user.site.variant.is_only_api and not user.world.leader,
     ),
 )
 

@@ -77,7 +77,9 @@ def is_task_for_person(user, result):
         return has_doubtful_state(user)
     if first[0] == "destroy" or cause == "TOOL-004":  # Shall there be a cluster at all?
         return has_run(user, "destroy") or "state lost" in user.notes
-    if user.site.variant.origin == "external":  # Start a member, or give access to its host.
+    if cause == "CLU-002" and user.site.variant.is_over_ssh:  # Which hosts replace the lost ones?
+        return not any(faults(user)) and len(user.world.leader.store.members) < len(user.members)
+    if user.site.variant.is_only_api:  # Start a member, or give access to its host.
         return bool({"there is no quorum", "a member is down"} & set(faults(user)))
     return False
 

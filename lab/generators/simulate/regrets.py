@@ -106,6 +106,18 @@ def held(store, **more):
     return Held(frozenset(writes), frozenset(keys), revision=store.revision, **more)
 
 
+def in_place(words, backup):
+    """Return the command that does the same for members without a cluster file."""
+    match words:
+        case ("restore", "latest", *rest):
+            return ("repair", "--rebuild", "--accept-data-loss", "--backup", backup, *rest)
+        case ("restore", *rest):
+            return ("undo", *rest)
+        case ("recover", "quorum" | "data", *rest):
+            return ("repair", "--rebuild", *rest)
+    return words
+
+
 class SimulatedRegret(RegretJudge):
     def __init__(self, user):
         super().__init__()
@@ -117,6 +129,8 @@ class SimulatedRegret(RegretJudge):
 
         So each mistake and each way back may stop at what it cannot read, but must lose nothing.
         """
+        if self.user.site.variant.is_over_ssh:
+            words = in_place(words, self.user.site.last_backup)
         if words[0] in ("repair", "undo") and "--yes" not in words:  # it has no terminal
             words = (*words, "--yes")
         printed = ""

@@ -2,9 +2,7 @@
 
 from itertools import pairwise
 
-from etcdpilot.state.directory import StateFolder
 from lab.generators.repair_table.traces import deviation
-from lab.generators.simulate import sharing
 from lab.generators.simulate.health import faults
 from lab.generators.simulate.questions import is_question, is_task_for_person
 from lab.generators.simulate.terminal import KILLED
@@ -17,7 +15,7 @@ def repair(user, *, killed_at=0, answers=False, pick=0):
     """Repeat it after a kill. With `answers`, the user then agrees to what it asks. `pick`
     chooses among histories."""
     promises = user.world.promises
-    was_restoring = sharing.begun(StateFolder(user.site.state))
+    was_restoring = user.is_replacing_data()
     cluster_id = promises.cluster_id
     was_destroyed = promises.is_destroyed
     result = user.type("repair --yes", killed_at)

@@ -30,6 +30,7 @@ from etcdpilot.etcd.transport import connections, dialer, fast_stream
 from etcdpilot.etcd.v2 import v2_api
 from etcdpilot.hosts import consumer_host, lost_host_watch, ssh
 from etcdpilot.hosts.data_directory import wal_extent
+from etcdpilot.hosts.foreign import remote_machine
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.hosts.setup import install
 from etcdpilot.kube import api_factory, port_forward
@@ -40,11 +41,10 @@ from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners
-from etcdpilot.observing.starts import data_copies, data_files, kept_copies
+from etcdpilot.observing.starts import data_copies, data_files, failed_starts, kept_copies
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options
@@ -63,8 +63,8 @@ from lab.generators.simulate.world.host import MemoryHost, NotSimulated, start_e
 from lab.generators.simulate.world.kubernetes.api import MemoryKube
 from lab.generators.simulate.world.network import Network
 from lab.generators.simulate.world.patroni import PatroniHost
-from lab.generators.simulate.world.salvage import position_of, salvaged
-from lab.generators.simulate.world.time import EPOCH, InlineThread, VirtualLoop
+from lab.generators.simulate.world.salvage import log_end, salvaged
+from lab.generators.simulate.world.time import EPOCH, InlineSshThread, InlineThread, VirtualLoop
 from lab.generators.simulate.world.watching import extended
 
 LONGEST_PAUSE = 8.0
@@ -129,12 +129,16 @@ def of_etcdpilot(stage):
         data_copies.copy_of_data: raft_files.noted_copy_of_data,
         data_copies.report_of_copy: raft_files.report_of_copy,
         data_copies.entries_of_copy: raft_files.entries_of_copy,
+        data_copies.wal_of_copy: lambda folder: None,
+        failed_starts.read_data: raft_files.read_data,
         data_files.data_at: raft_files.data_at,
         data_files.entries_at: raft_files.entries_at,
         kept_copies.read_owner: raft_files.read_owner,
         kept_copies.read_revision: raft_files.read_revision,
         kept_copies.fetch_kept: lambda *given: raft_files.fetch_kept(stage.world, *given),
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
+        remote_machine.SshThread: lambda: InlineSshThread(stage.world),
+        own_machine.serves: lambda *given: stage.network.serves(*given),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
         api_factory.open_api: lambda *_: stage.kube,
         port_forward.forward_into: lambda *_: None,  # the network knows the names of pods
@@ -149,7 +153,7 @@ def of_etcdpilot(stage):
         pipeline.salvage: salvaged,
         continuation.write_extended: lambda *given: extended(stage.world, *given),
         time.monotonic: lambda: stage.world.seconds,
-        wal_extent.log_end: lambda wal: LogEnd(*position_of(wal.parent / "snap/db"), True),
+        wal_extent.log_end: log_end,
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
         v2_api.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),
@@ -216,7 +220,7 @@ def of_others(stage):
         (Stored, "value_of", lru_cache(1024)(Stored.value_of)),
         (MemberUrl, "parse", staticmethod(lru_cache(1024)(MemberUrl.parse))),
         (ipaddress, "ip_address", lru_cache(1024)(ipaddress.ip_address)),
-        (secrets, "token_bytes", lambda count: stage.chance.randbytes(count)),
+        (secrets, "token_bytes", lambda count=None: stage.chance.randbytes(count or 32)),
         (scrypt, "Scrypt", lambda **given: real_scrypt(**given | {"n": 2})),
         (pyrage, "passphrase", passphrases),
         (bcrypt, "hashpw", lambda password, _: HASHED + password),

@@ -10,7 +10,14 @@ from functools import partial
 
 from lab.generators.simulate import actions, advice, fatal_changes, regrets, second_machine
 from lab.generators.simulate.adopting import adopt_broken
-from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REVOKING, WHEN_SHARED
+from lab.generators.simulate.commands import (
+    BOTH_LOOKS,
+    CHANGING,
+    LOOKING,
+    MAINTAINING,
+    REVOKING,
+    WHEN_SHARED,
+)
 from lab.generators.simulate.drawing import simpler
 from lab.generators.simulate.editing import edit_as_advised, edit_for
 from lab.generators.simulate.endings import EXCLUSIONS, QUESTIONS, lost_hosts
@@ -19,6 +26,7 @@ from lab.generators.simulate.questions import is_question
 from lab.generators.simulate.repairs import judge, repair, with_host, with_member
 from lab.generators.simulate.user import Failure, Harm, User
 from lab.generators.simulate.variants import RELEASES
+from lab.generators.simulate.verdicts import look_twice
 
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
@@ -97,6 +105,9 @@ def act(user, action):
     if action.name == "repair":
         repair(user, killed_at=action.killed_at, answers=bool(action.then), pick=action.pick)
         return
+    if action.name == BOTH_LOOKS:
+        look_twice(user)
+        return
     if action.name == "fatal change":
         fatal_changes.try_and_correct(user, action)
         return
@@ -121,7 +132,9 @@ def act(user, action):
     user.meanwhile = []
     # The advice for a failed probe is outdated once that works again.
     if result.code and (action.then == "repeat" or (action.then and action.failed_probe)):
-        user.type_literally(result.words)
+        repeated = user.type_literally(result.words)
+        if result.words[0] == "repair":
+            judge(user, repeated)
     elif result.code > 0 and action.then == "advice":
         for words in followable(user, result)[:1]:
             follow(user, words, result)
@@ -155,6 +168,8 @@ def followable(user, result):
     filled = [filled_in(user, words) for words in advice.advised(result)]
     complete = [words for words in filled if not any(map(advice.PLACEHOLDER.fullmatch, words))]
     complete = [words for words in complete if "later.db" not in words]  # made on a member's host
+    if user.site.variant.is_over_ssh:
+        complete = [words for words in complete if not advice.is_salvage_of_files(words)]
     return [
         words
         for words in complete

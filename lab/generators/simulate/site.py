@@ -16,13 +16,21 @@ from etcdpilot.state.store import ELSEWHERE
 from lab.generators.simulate import company, folder, in_pods
 from lab.generators.simulate.replacements import simulated
 from lab.generators.simulate.terminal import CLUSTER, Command
-from lab.generators.simulate.variants import BEFORE_3_5, HOSTS, PATRONI_HOST, RELEASES, Variant
+from lab.generators.simulate.variants import (
+    ALL_HOSTS,
+    BEFORE_3_5,
+    HOSTS,
+    PATRONI_HOST,
+    RELEASES,
+    Variant,
+)
 from lab.generators.simulate.world import patroni
 from lab.generators.simulate.world.kubernetes.control import Kubernetes
 from lab.generators.simulate.world.machine import File
 from lab.generators.simulate.world.world import World
 
 NAMES = tuple(f"etcd-{number}" for number in range(len(HOSTS)))
+SAVED = ".saved"  # ends the path of a data directory that the user has copied
 AUTH = {
     "roles": [{"name": "orders", "permissions": [{"access": "readwrite", "prefix": "/orders/"}]}],
     "users": [{"name": "web", "roles": ["orders"], "login": "password"}],
@@ -72,6 +80,12 @@ class Site:
                 return ("-f", "site/cluster.yaml")
             case "--state":
                 return ("-f", "site/cluster.yaml", "--state", "state")
+            case "--host":
+                return ("--host", ",".join(self.known_hosts.values()))
+            case "one --host":
+                hosts = self.known_hosts.values()
+                on = (each for each in hosts if self.world.machines[each].is_reachable)
+                return ("--host", next(on, HOSTS[0]))
             case "--endpoints":
                 access = self.read()["access"]
                 files = [
@@ -86,10 +100,25 @@ class Site:
                 )
         return ()
 
+    @property
+    def last_backup(self):
+        """Name a member's data that the user has copied as a backup, or else the newest file.
+
+        Without a cluster file, only such a kept copy can replace data that the members still have.
+        """
+        for name, host in self.known_hosts.items():
+            machine = self.world.machines[host]
+            if machine.is_reachable and machine.data.get(company.DATA + SAVED):
+                return f"{name}:{company.DATA}{SAVED}"
+        names = (each.name for each in self.home.glob("[0-9]*.db"))
+        return max(names, key=lambda name: int(name.removesuffix(".db")), default=None)
+
     def begin(self, variant, seed):
         os.environ.pop("ETCDPILOT_DECRYPT_WITH", None)
         self.variant = variant
-        kind = Variant(**vars(variant) | {"selection": "directory"})
+        selection = ALL_HOSTS if variant.is_over_ssh else "directory"
+        kind = Variant(**vars(variant) | {"selection": selection})
+        self.known_hosts = self.first_members  # without a cluster file, the user remembers them
         if kind not in self.built:
             self.variant = kind
             self.built[kind] = self.build()
@@ -178,6 +207,8 @@ class Site:
         self.file.parent.mkdir(mode=0o700)
         os.chdir(self.file.parent)
         self.stage.enter(World((*HOSTS, PATRONI_HOST)), 0)
+        for machine in self.world.machines.values():
+            machine.is_foreign = variant.is_over_ssh
         self.authority = company.new_authority() if variant.tls != "off" else None
         if variant.tls == "given":
             self.issue_certificates()

@@ -6,14 +6,21 @@ They have a random source of their own, so a seed has the same commands and faul
 import random
 from copy import replace
 
-from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, REPAIRING
+from lab.generators.simulate.commands import (
+    CHANGING,
+    FROM_BACKUP,
+    LOOKING,
+    MAINTAINING,
+    REBUILD,
+    REPAIRING,
+)
 from lab.generators.simulate.copy_faults import ALL_DRAFTS
 from lab.generators.simulate.drawing import EDITS, PICKS, Action, draw_command
 from lab.generators.simulate.operated.sequences import REQUESTS, Happening
 from lab.generators.simulate.world.probes import PROBES
 from lab.support.regret.judge import VERBS
 
-COMMANDS = (*CHANGING, *EDITS, *LOOKING, *MAINTAINING, *REPAIRING)
+COMMANDS = (*CHANGING, *EDITS, *LOOKING, *MAINTAINING, *REPAIRING, REBUILD, FROM_BACKUP)
 ASKING = ("request", "approve", *REQUESTS)
 WITH_EDIT, WITH_FAILED_PROBE = 0.3, 0.25
 WITH_REVOCATION = 0.25

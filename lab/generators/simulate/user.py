@@ -65,7 +65,10 @@ class User:
 
     def type(self, command, killed_at=0):
         """With the options that select the cluster."""
-        return self.type_literally((*shlex.split(command), *self.site.selection), killed_at)
+        selection = self.site.selection
+        if command.startswith("member replace") and self.site.variant.is_over_ssh:
+            selection = ("--via", *selection[1:])
+        return self.type_literally((*shlex.split(command), *selection), killed_at)
 
     def type_literally(self, words, killed_at=0):
         """Waits if the lock of a killed command is still there. Starts the members of an external
@@ -81,7 +84,16 @@ class User:
             result = self.run(words, 0)
             self.unfinished = [words] if result.code else []
         self.update_endpoints(result)
+        self.forget_removed(result)
         return result
+
+    def forget_removed(self, result):
+        """Stop naming the host of a member that the user has removed."""
+        leader, known = self.world.leader, self.site.known_hosts
+        if result.words[:2] != ("member", "remove") or leader is None or len(known) == 1:
+            return
+        if all(each.name != result.words[2] for each in leader.store.members.values()):
+            known.pop(result.words[2], None)
 
     def update_endpoints(self, result):
         """Write down the endpoints of an external cluster, if the output asks for that."""
@@ -159,7 +171,7 @@ class User:
                 unapplied.intend(self, before)
             ledger.consent = earlier
             return result
-        has_stopped = ledger.consent and sharing.begun(StateFolder(self.site.state))
+        has_stopped = ledger.consent and self.is_replacing_data()
         if result.code == 0 and not (earlier and has_stopped):
             ledger.spend_consent()
         elif has_stopped or (earlier >= 0 and not consent.names_backup(name, words)):
@@ -185,7 +197,7 @@ class User:
             answers = {"--lost", "--rebuild", "--accept-data-loss", "--member"}
             is_answered = bool(answers & set(words))
             promises.may_stop |= is_answered or "--new-ca" in words
-            promises.may_stop |= bool(sharing.begun(StateFolder(self.site.state)))
+            promises.may_stop |= self.is_replacing_data()
             name = "recover data" if is_answered else name
         if name not in ("recover quorum", "recover data", "restore"):
             return
@@ -196,8 +208,16 @@ class User:
             promises.begin_recovery({})
         elif chosen:
             promises.begin_recovery({x: y for x, y in self.data_of_members() if y.store in history})
-        elif not sharing.begun(StateFolder(self.site.state)):
+        elif not self.is_replacing_data():
             promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))
+
+    def is_replacing_data(self):
+        """Tell whether a restore has stopped the members, or a rebuild has blocked one."""
+        for machine in self.world.machines.values():
+            for path, staged in machine.staged.items():
+                if "stamp" in staged and (path in machine.blocked or "moved" in staged):
+                    return True
+        return bool(sharing.begun(StateFolder(self.site.state)))
 
     def is_expired(self):
         """With expired certificates, the cluster is down for every new connection."""
@@ -262,6 +282,7 @@ class User:
         if asked is None or not self.world.machines[asked["host"]].is_on:
             return False
         self.say(f"starts etcd on {asked['host']} with these options")
+        self.site.known_hosts[asked["options"]["name"]] = asked["host"]
         company.run_by_hand(self.world, asked["host"], asked["version"], asked["options"])
         self.world.settle()
         return True
@@ -275,6 +296,8 @@ class User:
             return in_pods.members_of(self.site)
         if self.site.variant.origin != "external":
             return self.site.read()["members"]
+        if self.site.variant.is_over_ssh:
+            return [{"name": name, "host": host} for name, host in self.site.known_hosts.items()]
         stores = (
             data.store
             for each in self.world.machines.values()

@@ -8,6 +8,7 @@ OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.35", "3.5.36", "3.6.16", "
 BEFORE_3_5 = ("3.1.20", "3.2.32", "3.3.27", "3.4.45")
 HOSTS = tuple(f"192.0.2.{number}" for number in range(10, 30))
 PATRONI_HOST = "192.0.2.100"
+ALL_HOSTS, ONE_HOST = OVER_SSH = ("--host", "one --host")
 TLS = {
     "built": ("own", "own", "own", "own", "off", "off", "given", "requested"),
     "adopted": ("own", "own", "off", "given"),
@@ -24,10 +25,20 @@ class Variant:
     consumers: bool = False
     members: int = 3
     release: str = OLD
-    selection: str = "directory"  # -f; --state: with both options; --endpoints
+    selection: str = "directory"  # -f; --state: with both options; --endpoints; OVER_SSH
     in_pods: bool = False
     # With our own CA: the file sets `leaf: 1y`, so that certificates expire within a sequence.
     yearly_certificates: bool = True
+
+    @property
+    def is_over_ssh(self):
+        """It has no cluster file, and commands get its hosts."""
+        return self.selection in OVER_SSH
+
+    @property
+    def is_only_api(self):
+        """It has no cluster file, and commands get only its endpoints."""
+        return self.origin == "external" and not self.is_over_ssh
 
     @property
     def has_outside_ca(self):

@@ -69,7 +69,18 @@ def with_other_auth(known, snapshot):
     start = snapshot.index(struct.pack("<I", bbolt.MAGIC)) - bbolt.PAGE.size  # of an upload too
     with opened(snapshot[start:]) as database:
         tables, history = read_tables(database), tuple(database.table(b"key").items())
-        records = {name.decode(): each for name, each in database.table(b"authUsers").items()}
+        auth = auth_in(database)
+    alike = [each for each in known if each[0].history == history]
+    store, source = max(
+        reversed(alike), key=lambda each: each[0].index == tables.progress.consistent_index
+    )
+    return replace(store, **auth), source
+
+
+def auth_in(database):
+    """Return the fields of a store that have its users and roles."""
+    tables = read_tables(database)
+    records = {name.decode(): each for name, each in database.table(b"authUsers").items()}
     users = {}
     for name, record in records.items():
         user = MESSAGES["User"].FromString(record)
@@ -80,11 +91,7 @@ def with_other_auth(known, snapshot):
         for role in tables.roles
     }
     auth = {"has_auth": tables.auth_enabled, "auth_revision": tables.auth_revision}
-    alike = [each for each in known if each[0].history == history]
-    store, source = max(
-        reversed(alike), key=lambda each: each[0].index == tables.progress.consistent_index
-    )
-    return replace(store, users=users, roles=roles, **auth), source
+    return auth | {"users": users, "roles": roles}
 
 
 def grants_of(role):

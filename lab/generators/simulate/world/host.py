@@ -4,6 +4,7 @@ import base64
 import hashlib
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 from etcdpilot.applying.hung_members import ACTIVITY
 from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
@@ -12,7 +13,7 @@ from etcdpilot.hosts.connection.connection_errors import unreachable
 from etcdpilot.hosts.connection.shell import lock_lost_on
 from etcdpilot.hosts.data_directory import data_files, v2_store
 from etcdpilot.hosts.data_directory.data_start import DATA_START
-from etcdpilot.hosts.foreign.remote_machine import LINK, PROCESS, SEND
+from etcdpilot.hosts.foreign.remote_machine import SEND
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.scripts import snapshot_folder
@@ -36,6 +37,7 @@ from etcdpilot.observing.probes.from_hosts import KNOCK
 from etcdpilot.observing.probes.port_access import SOCKETS
 from lab.generators.simulate.world import disk, raft
 from lab.generators.simulate.world.database import with_other_auth
+from lab.generators.simulate.world.foreign import shell as foreign_shell
 from lab.generators.simulate.world.machine import (
     PANIC,
     UNITS,
@@ -44,6 +46,7 @@ from lab.generators.simulate.world.machine import (
     Service,
     StartFailed,
     Unit,
+    process_files,
 )
 from lab.generators.simulate.world.raft_files import note_copy, write_directory
 from lab.generators.simulate.world.stand_in import stand_in
@@ -93,7 +96,8 @@ class MemoryHost:
     # ---- the shell ----
 
     async def open(self):
-        return self.machine
+        peer = (self.machine.address, self.login.port)
+        return SimpleNamespace(get_extra_info=lambda _: peer)
 
     async def close(self):
         pass
@@ -102,8 +106,12 @@ class MemoryHost:
         if self.world.fails(self.machine, probe):
             raise self.failed("Killed")
 
-    async def run(self, doing, script, *arguments, **_):
+    async def run(self, doing, script, *arguments, stdin=(), **_):
         self.probe(script)
+        if self.machine.is_foreign:
+            answer = await foreign_shell.answer(self, doing, script, arguments, b"".join(stdin))
+            if answer is not None:
+                return answer
         if script in (
             EXAMINE,
             READ_LOG,
@@ -190,6 +198,13 @@ class MemoryHost:
 
     async def tunnel(self, host, port):
         return self.network.tunnel(self.machine.address if host == "127.0.0.1" else host, port)
+
+    async def socket_to(self, host, port):
+        await self.open()
+        listener = self.network.listener(host, port, from_host=True)
+        if listener is None:
+            raise ConnectionRefusedError(111, "Connection refused")
+        return listener
 
     async def why_it_does_not_reach(self, host, port, seconds):
         await self.open()
@@ -369,7 +384,7 @@ class MemoryHost:
                 machine.data[path] = machine.data.pop(before)
 
     def require_unused(self, data):
-        if any(each.data is data for each in self.world.processes):
+        if data and any(each.data is data for each in self.world.processes):
             self.world.promises.broken.append(
                 f"The data of a running member was moved on {self.login.host}."
             )
@@ -475,24 +490,6 @@ def sent_files(machine, mark, with_units, *paths):
     files = {path: machine.read(path) for path in sent}
     files |= {path: text.encode() for path, text in process_files(machine) if with_units}
     return b"".join(f"{mark}{path}\0".encode() + content for path, content in files.items())
-
-
-def process_files(machine):
-    running = {name: each.process for name, each in machine.services.items() if each.process}
-    users = ["root", *(each.unit.user for each in running.values())]
-    yield "/etc/passwd", "".join(f"{name}:x:{uid}:\n" for uid, name in enumerate(users))
-    for name, process in running.items():
-        files = {
-            PROCESS: "",
-            "/cmdline": "\0".join((process.executable, *process.unit.arguments, "")),
-            "/environ": "".join(f"{key}={value}\0" for key, value in process.environment),
-            "/cgroup": f"0::/system.slice/{name}.service",
-            "/status": f"Uid: {users.index(process.unit.user)}",
-            f"/exe{LINK}": process.executable,
-            f"/cwd{LINK}": "/",
-            f"/fd/9{LINK}": f"{process.options['data-dir']}/member/snap/db",
-        }
-        yield from ((f"/proc/{process.pid}{path}", text) for path, text in files.items())
 
 
 def start_evidence_of(machine, asked):

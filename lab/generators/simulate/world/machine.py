@@ -6,11 +6,14 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
 
+from etcdpilot.hosts.foreign.remote_machine import LINK, PROCESS
 from lab.generators.simulate.world.store import Store
 from lab.generators.simulate.world.tls import Party
 
 UNITS = "/etc/systemd/system"
 PANIC = "panic: freepages: failed to get all reachable pages"
+BLOCKED = "read {}/member/wal/ffffffffffffffff-0000000000000000.wal: is a directory"
+REMOVED = "the member has been permanently removed from the cluster"
 RESTART_SECONDS = 5.0
 FATAL_OPTION = "auth-token-ttl"  # here, etcd ends this many seconds after each start
 
@@ -41,6 +44,9 @@ class Data:
     is_slow: bool = False  # so that its files cannot be read in time
     snapshot_index: int = 0  # as the leader, it sends a snapshot to a member that is behind this
     first_index: int = 1  # of the entries in its WAL; the last one is `store.index`
+    closed_at: float = 0.0  # when its files have last changed, unless a process has them open
+    restored_at: float = 0.0  # when a rebuild in place has written it
+    notes: dict[str, bytes] = field(default_factory=dict)  # other files in its directory `member`
 
     @property
     def identity(self):
@@ -134,6 +140,20 @@ class Process:
 
 
 @dataclass(eq=False)
+class Run:
+    """One start of a service, as its journal remembers it."""
+
+    started: float
+    process: Process | None = None
+    ended: float = 0.0
+    failure: str = ""
+
+    @property
+    def was_removed(self):
+        return self.failure == REMOVED
+
+
+@dataclass(eq=False)
 class Service:
     is_enabled: bool = False
     is_wanted: bool = False  # systemd keeps starting it
@@ -141,6 +161,7 @@ class Service:
     failure: str = ""  # of its last start
     next_start: float = 0.0
     restarts: int = 0
+    runs: list[Run] = field(default_factory=list)  # the last ones
 
 
 @dataclass(eq=False)
@@ -151,12 +172,15 @@ class Machine:
     is_hidden: bool = False  # the controller cannot reach it, but the other machines can
     refuses_logins: bool = False  # only SSH fails
     is_read_only: bool = False  # no configuration can be written; the data has its own disk
+    is_foreign: bool = False  # it also has the files and the journal of `foreign/`
     boots: int = 0
     files: dict[str, File] = field(default_factory=dict)
     releases: dict[str, str] = field(default_factory=dict)  # by the directory of the binaries
     links: dict[str, str] = field(default_factory=dict)  # from a `bin` to such a directory
     data: dict[str, Data | None] = field(default_factory=dict)  # None: an empty directory
     prepared: dict[str, tuple[str, Data]] = field(default_factory=dict)  # with its mark
+    staged: dict[str, dict[str, bytes]] = field(default_factory=dict)  # files of a repair in place
+    blocked: set[str] = field(default_factory=set)  # the data directories that it has blocked
     services: dict[str, Service] = field(default_factory=dict)
     locks: dict[str, tuple[str, float, str]] = field(default_factory=dict)  # owner, renewed, step
     trial: Process | None = None  # a temporary etcd
@@ -219,3 +243,21 @@ class Machine:
         else:
             return
         raise StartFailed(f"etcdpilot does not let {member} start: {why}.")
+
+
+def process_files(machine):
+    running = {name: each.process for name, each in machine.services.items() if each.process}
+    users = ["root", *(each.unit.user for each in running.values())]
+    yield "/etc/passwd", "".join(f"{name}:x:{uid}:\n" for uid, name in enumerate(users))
+    for name, process in running.items():
+        files = {
+            PROCESS: "",
+            "/cmdline": "\0".join((process.executable, *process.unit.arguments, "")),
+            "/environ": "".join(f"{key}={value}\0" for key, value in process.environment),
+            "/cgroup": f"0::/system.slice/{name}.service",
+            "/status": f"Uid: {users.index(process.unit.user)}",
+            f"/exe{LINK}": process.executable,
+            f"/cwd{LINK}": "/",
+            f"/fd/9{LINK}": f"{process.options['data-dir']}/member/snap/db",
+        }
+        yield from ((f"/proc/{process.pid}{path}", text) for path, text in files.items())

@@ -94,9 +94,13 @@ class Network:
         machine = self.world.machines.get(host)
         return bool(self.listener(host, port) or (machine and machine.is_reachable))
 
-    async def open_connection(self, host, port, *, ssl=None, **_):
-        """Certificates are not checked here."""
-        listener, machine = self.listener(host, port), self.world.machines.get(host)
+    def serves(self, endpoint, _seconds):
+        listener = self.listener(endpoint.host, endpoint.port, from_host=True)
+        return listener is not None and not listener.hangs
+
+    async def open_connection(self, host="", port=0, *, ssl=None, sock=None, **_):
+        """Certificates are not checked here. `sock` is a listener that a host has reached."""
+        listener, machine = sock or self.listener(host, port), self.world.machines.get(host)
         if (port == SSH_PORT or self.is_held(host, port)) and machine and machine.is_reachable:
             return None, Socket(None, None, is_encrypted=True)
         if listener is None:

@@ -28,6 +28,7 @@ from lab.generators.simulate.world.salvage import DAMAGED
 LISTED = {}  # what the script LIST has just found, by the number that it printed
 INODES = WeakValueDictionary()  # what a search has found, by the inode of its database
 COPIED = {}  # the data that was copied to each folder
+WALS = []  # the data for which each WAL file stands, as it was when that was read
 DESTINATION = ContextVar("destination", default=None)  # of the copy that this task makes
 
 
@@ -132,6 +133,32 @@ def report_of(data):
     )
 
 
+def report_with_members(data):
+    """Add what takes the place of a cluster file: the members, and the release."""
+    store, report = data.store, report_of(data)
+    if not store.index:  # it has only a WAL with its IDs
+        return DataReport(has_wal=True, member_id=report.member_id, cluster_id=report.cluster_id)
+    if data.is_damaged:
+        return replace(report, voters=len(store.voters))
+    return replace(
+        report,
+        members=tuple((f"{x.id:x}", x.name, x.peer_urls) for x in store.members.values()),
+        removed_ids=tuple(f"{each:x}" for each in store.removed),
+        learner_ids=tuple(f"{x.id:x}" for x in store.members.values() if x.is_learner),
+        voters=len(store.voters),
+        is_full=store.is_full,
+        version="{}.{}".format(*store.line) if store.line > (3, 0) else "",
+    )
+
+
+async def read_data(run, examined):
+    try:
+        data = await data_in(run, examined.location)
+    except HostFailed:
+        return Unknown("its files could not be read")
+    return Known(report_with_members(data) if data else DataReport())
+
+
 async def entries_at(run, place, owner_id, indexes):
     try:
         data = await data_in(run, place)
@@ -153,12 +180,24 @@ def note_copy(data):
     COPIED[DESTINATION.get()] = replace(data)
 
 
+def wal_of(data):
+    """Return the content of its WAL file, for a copy that is made file by file."""
+    WALS.append(replace(data))
+    return b"%d" % (len(WALS) - 1)
+
+
+def copied_by_files(folder):
+    return next((WALS[int(each.read_bytes())] for each in folder.glob("member/wal/*.wal")), None)
+
+
 def report_of_copy(folder):
-    return report_of(COPIED[folder])
+    if data := copied_by_files(folder):
+        return report_with_members(data)
+    return report_of(COPIED[folder]) if (folder / "member").exists() else DataReport()
 
 
 def entries_of_copy(folder, member_id, indexes):
-    return log_of(COPIED[folder], indexes)
+    return log_of(copied_by_files(folder) or COPIED[folder], indexes)
 
 
 async def head_at(run, file):

@@ -1,10 +1,11 @@
 """Takes the place of a salvage. A simulated database contains its whole log, so all damage can be
 repaired."""
 
-from etcdpilot.libs.salvage.results import DamageKind, DataDamage, Salvage
+from etcdpilot.libs.salvage.results import DamageKind, DataDamage, Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
+from etcdpilot.model.state.old_logs import LogEnd
 from lab.generators.simulate.world.database import sealed
 
 DAMAGED = "0000000000000000-0000000000000000.snap"  # an empty file beside the copy of a database
@@ -16,8 +17,15 @@ def position_of(database):
     return progress.term, progress.consistent_index
 
 
+def log_end(wal):
+    database = wal.parent / "snap/db"
+    return LogEnd(*position_of(database), True) if database.exists() else LogEnd()
+
+
 def salvaged(places, out, **_):
     path = places.database
+    if not path.exists():
+        raise Unsalvageable("there is no database and no WAL")
     out.write_bytes(sealed(path.read_bytes()))
     term, index = position_of(path)
     damage = DataDamage(DamageKind.KEY_PAGES, str(path), "has a damaged page", True)

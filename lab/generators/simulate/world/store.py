@@ -91,12 +91,7 @@ class Store:
     def keys_at(self, revision):
         if revision in (0, self.revision):
             return self.keys
-        keys = {}
-        for name, value in self.history:
-            if value and name < record_name(revision + 1):
-                record = pb.KeyValue.FromString(value)
-                keys[record.key] = Key(*(getattr(record, each) for each in Key._fields))
-        return {key: each for key, each in keys.items() if each.version}
+        return live_keys(each for each in self.history if each[0] < record_name(revision + 1))
 
     def with_member(self, member):
         return self.next(members=self.members | {member.id: member})
@@ -154,6 +149,15 @@ class Store:
         last = REVISION.unpack_from(self.history[-1][0])[0] if self.history else 0
         history = (*self.history, (record_name(last + bump), b""))
         return replace(new, history=history, revision=last + bump).compact(last + bump)
+
+
+def live_keys(history):
+    keys = {}
+    for _, value in history:
+        if value:
+            record = pb.KeyValue.FromString(value)
+            keys[record.key] = Key(*(getattr(record, each) for each in Key._fields))
+    return {key: each for key, each in keys.items() if each.version}
 
 
 def record_name(revision, place=0):

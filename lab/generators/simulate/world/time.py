@@ -4,7 +4,8 @@ import asyncio
 import signal
 import socket
 from collections import deque
-from contextlib import contextmanager
+from concurrent.futures import Future
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from ipaddress import ip_address
 
@@ -89,6 +90,25 @@ class VirtualLoop(asyncio.BaseEventLoop):
         pass
 
     def _write_to_self(self):
+        pass
+
+
+class InlineSshThread:
+    """Takes the place of the thread with the SSH connections. All its work is done at once."""
+
+    def __init__(self, world):
+        self.world = world
+
+    def begin(self, work):
+        outcome, loop = Future(), VirtualLoop(self.world)
+        with outside_of_loop(), closing(loop):
+            try:
+                outcome.set_result(loop.run_until_complete(work))
+            except Exception as error:
+                outcome.set_exception(error)
+        return outcome
+
+    def stop(self):
         pass
 
 

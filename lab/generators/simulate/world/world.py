@@ -8,11 +8,21 @@ from lab.generators.simulate.world import raft
 from lab.generators.simulate.world.database import database_of, sealed
 from lab.generators.simulate.world.guard import ask_former_peers
 from lab.generators.simulate.world.ledger import Ledger
-from lab.generators.simulate.world.machine import PANIC, RESTART_SECONDS, File, Machine, StartFailed
+from lab.generators.simulate.world.machine import (
+    BLOCKED,
+    PANIC,
+    REMOVED,
+    RESTART_SECONDS,
+    File,
+    Machine,
+    Run,
+    StartFailed,
+)
 from lab.generators.simulate.world.promises import Promises
 from lab.generators.simulate.world.time import EPOCH
 
 CLIENT_KEY = b"/orders/last"
+REMEMBERED_RUNS = 4
 
 
 class Controller:
@@ -106,6 +116,8 @@ class World:
             self.leave(removed[0])
         self.leaders = raft.elect(self.processes)
         for leader in self.leaders:
+            if leader.machine.is_foreign and not (leader.store.writes or self.ledger.is_running):
+                self.promises.acknowledged = 0  # units without a guard have begun again, empty
             self.promises.check_leader(leader)
         self.ledger.see_change()
         if self.promises.may_return and self.leaders and not self.leader:
@@ -169,19 +181,24 @@ class World:
         unit = machine.unit(name)
         if unit is None:  # a timer
             return
+        run = Run(self.now)
+        service.runs = [*service.runs, run][-REMEMBERED_RUNS:]
         try:
-            process = machine.new_process(unit, self.number(), self.now)
+            process = run.process = machine.new_process(unit, self.number(), self.now)
             if self.guards_reach_peers:
                 ask_former_peers(process, self.processes, self.now)
             self.open_data(process, machine.data, process.options["data-dir"])
         except StartFailed as failure:
             service.failure, service.next_start = str(failure), self.seconds + RESTART_SECONDS
             service.restarts += 1
+            run.ended, run.failure = self.now, service.failure
         else:
             service.process, service.failure = process, ""
             self.processes.append(process)
 
     def open_data(self, process, places, path):
+        if path in process.machine.blocked:
+            raise StartFailed(BLOCKED.format(path))
         if places.get(path) is None:
             places[path] = raft.new_data(process, self.processes, self.now)
         process.data = places[path]
@@ -208,7 +225,9 @@ class World:
             self.processes.remove(process)
             for peer in process.peers:
                 peer.peers.remove(process)
-            service.process = None
+            service.process, process.data.closed_at = None, self.now
+            for run in service.runs[-1:]:
+                run.ended = self.now
 
     def crash(self, process):
         """A command has given it a fatal option, and so answers for the quorum."""
@@ -223,7 +242,9 @@ class World:
         """A removed member exits with 0, so systemd does not start it again."""
         service = process.service
         self.stop(service)
-        service.failure = "the member has been permanently removed from the cluster"
+        service.failure = REMOVED
+        for run in service.runs[-1:]:
+            run.failure = REMOVED
 
     def power_off(self, machine):
         machine.is_on = False

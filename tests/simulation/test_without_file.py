@@ -1,0 +1,79 @@
+"""Members of somebody else's units, which the user selects with `--host` or `--endpoints`."""
+
+import pytest
+
+from lab.generators.simulate.commands import BOTH_LOOKS, FROM_BACKUP, REBUILD
+from lab.generators.simulate.drawing import Action, Sequence
+from lab.generators.simulate.sequence import FAILED, HEALTHY, live, story
+from lab.generators.simulate.unsettling import unsettled
+from lab.generators.simulate.variants import ALL_HOSTS, Variant
+from lab.generators.simulate.without_file import (
+    draw_regret_without_file,
+    draw_without_file,
+    sequence_of,
+)
+from lab.support.extent import long_case
+from lab.support.regret.judge import UNDONE
+
+OVER_SSH = Variant("external", "off", selection=ALL_HOSTS)
+BOTH_RETURN = 1  # the pick with which `return` brings two hosts back
+
+
+def healed(site, *actions):
+    run = live(site, Sequence(OVER_SSH, actions))
+    assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
+    return run
+
+
+def each(name, *members):
+    return [Action(name, member) for member in members]
+
+
+@pytest.mark.parametrize(
+    ("draw", "seeds"),
+    [
+        (draw_without_file, range(9420001, 9420005)),
+        (draw_regret_without_file, range(9420000, 9420002)),
+        long_case(draw_without_file, range(9420005, 9420030)),
+        long_case(draw_regret_without_file, range(9420002, 9420015)),
+    ],
+    ids=lambda each: getattr(each, "__name__", str(each)),
+)
+def test_random_sequences_lose_nothing_and_the_advice_heals_the_cluster(site, draw, seeds):
+    for seed in seeds:
+        sequence = unsettled(draw(seed), seed)
+        run = live(site, sequence)
+        assert run.ending != FAILED, story(seed, sequence, run)
+
+
+def test_a_rebuild_keeps_each_key_of_the_survivor(site):
+    faults = (Action("write"), Action("wipe", 0), Action("damage", 1), Action("damage", 2))
+    run = healed(site, *faults, Action(BOTH_LOOKS), Action(REBUILD))
+    assert run.counts["repair", "exit 0"] == 1
+
+
+def test_a_rebuild_is_called_off_if_the_lost_majority_returns_meanwhile(site):
+    returning = Action(REBUILD, pick=5 * BOTH_RETURN, meanwhile=("return", 1))
+    run = healed(site, *each("lose", 0, 1), returning)
+    assert run.counts["repair", "exit 3"] and len(site.world.promises.clusters) == 1
+
+
+def test_writes_between_two_runs_of_a_rebuild_are_not_lost(site):
+    """The first run has blocked only etcd-0, so the others can still form a quorum."""
+
+    def has_blocked():
+        return any(machine.blocked for machine in site.world.machines.values())
+
+    interrupted = (Action("copy .saved"), Action(FROM_BACKUP, killed_at=has_blocked))
+    writes = (*each("start", 1, 2), Action("write"), *each("stop", 1, 2))
+    run = healed(site, *interrupted, *writes, Action("repair"))
+    assert run.counts["repair", "killed"] == 1
+
+
+def test_a_rebuild_from_the_wrong_backup_is_undone_and_so_is_that(site):
+    lines = (
+        "copy .saved etcd-1; write; mistake 0 restore latest; write; regret restore; regret keys"
+    )
+    run = live(site, sequence_of(OVER_SSH, lines.split("; ")))
+    assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
+    assert run.regrets.keys() == {("mistake", UNDONE), ("undoing the undo", UNDONE)}
