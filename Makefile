@@ -176,6 +176,8 @@ faults-simulation: $(STAMP)
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --copies
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 500 --learner
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 1000 --regret
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --without-file
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 1000 --without-file --regret
 
 faults-years: $(STAMP)
 	@$(BIN)/python lab/bin/years --seed $(SEED)000 --runs 200
