@@ -39,7 +39,7 @@ durations: test         ## renew tests/durations.tsv, by which `make test` choos
 	@$(BIN)/python -m tests.support.durations
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
-.PHONY: test-with-etcd test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
+.PHONY: test-with-etcd test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts lab-stores
 
 # The tests without etcd fill the gaps in which the others wait.
 test-all: test lab $(CHECKS)  ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
@@ -79,7 +79,7 @@ test-without-etcd: $(CHECKS)
 # begins after that time. CONTINUE=yes leaves out what has passed. SEED=2 takes other releases, layouts and kill points.
 LONG_RUN = $(BIN)/python -m tests.support.long_run --seed $(SEED) --share $(SHARE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(CONTINUE),--continue)
 
-test-long: $(CHECKS) lab ## run all tests, with releases and layouts in rotation; takes hours, so see tests/README.md
+test-long: $(CHECKS) lab lab-stores ## run all tests, with releases and layouts in rotation; takes hours, so see tests/README.md
 	@$(LONG_RUN) $(ONLY)
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
@@ -89,6 +89,10 @@ lab: lab-releases lab-hosts $(VENV)/.compiled $(VENV)/.s3-test $(VENV)/.browser-
 
 lab-releases: $(STAMP)
 	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/bin/binaries
+
+# MinIO and Azurite, which only the long tests use.
+lab-stores: $(STAMP)
+	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/bin/binaries --only-stores
 
 lab-hosts: $(STAMP)
 	@case "$$ETCDPILOT_LAB" in \
@@ -122,7 +126,7 @@ SHARE  ?= 1/1
 
 faults: $(FAULTS)       ## run the long tests with all variants, and the generators of faults and random sequences; takes many hours
 
-faults-tests: $(CHECKS) lab
+faults-tests: $(CHECKS) lab lab-stores
 	@$(LONG_RUN) --full unit simulation local
 
 faults-tests-hosts: $(STAMP) lab

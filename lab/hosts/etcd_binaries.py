@@ -72,6 +72,7 @@ FROM_CONDA_FORGE = {
     "etcd-3.2": ("etcd=3.2.21", ("etcd", "etcdctl")),
     "etcd-3.3": ("etcd=3.3.15", ("etcd", "etcdctl")),
 }
+AZURITE = "azurite@3.38.0"
 
 
 @dataclass(frozen=True)
@@ -94,6 +95,15 @@ def fetch_tools() -> list[Outcome]:
     """Download the other programs that are missing. This may run beside `fetch_releases`."""
     with one_at_a_time(cache_folder() / "tools"):
         return [outcome_of_tool(name, bring) for name, bring in ways_to_tools()]
+
+
+def fetch_stores() -> list[Outcome]:
+    """Download the object stores that only the long tests use."""
+    with one_at_a_time(cache_folder() / "tools"):
+        return [
+            outcome_of_tool("minio", partial(from_conda_forge, "minio-server", ("minio",))),
+            outcome_of_tool("azurite", partial(from_npm, AZURITE)),
+        ]
 
 
 def ways() -> Iterator[tuple[str, Callable[[Path], None]]]:
@@ -191,6 +201,13 @@ def from_conda_forge(packages: str, programs: tuple[str, ...], folder: Path) -> 
             shutil.copy2(f"{scratch}/programs/bin/{program}", folder)
 
 
+def from_npm(package: str, folder: Path) -> None:
+    if shutil.which("npm") is None:
+        raise LabError("npm is not installed")
+    quietly = ["--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier"]
+    run(["npm", "install", *quietly, "--prefix", str(folder), package], timeout=600)
+
+
 def require_version(binary: Path, version: str) -> None:
     said = run([str(binary), "--version"])
     if not re.match(rf"etcd Version: {re.escape(version)}\b", said):
@@ -239,10 +256,12 @@ def command(arguments: list[str]) -> int:
     """`lab/bin/binaries`: download or build what is missing, and print the result. Returns 0 even
     if something is not available.
 
-    --tools also fetches the other programs, and --only-tools nothing else. --list only prints the
-    releases that are there."""
-    if unknown := set(arguments) - {"--tools", "--only-tools", "--list"}:
-        print(f"Unknown: {' '.join(sorted(unknown))}. Use --tools, --only-tools or --list.")
+    --tools also fetches the other programs, and --only-tools nothing else. --only-stores fetches
+    MinIO and Azurite. --list only prints the releases that are there."""
+    if unknown := set(arguments) - {"--tools", "--only-tools", "--only-stores", "--list"}:
+        print(
+            f"Unknown: {' '.join(sorted(unknown))}. Use --tools, --only-tools, --only-stores or --list."
+        )
         return 2
     if "--list" in arguments:
         there = (
@@ -252,7 +271,9 @@ def command(arguments: list[str]) -> int:
         )
         print(json.dumps({version: str(etcd_folder() / version) for version in there}, indent=1))
         return 0
-    outcomes = [] if "--only-tools" in arguments else fetch_releases()
+    outcomes = [] if {"--only-tools", "--only-stores"} & set(arguments) else fetch_releases()
+    if "--only-stores" in arguments:
+        outcomes += fetch_stores()
     if {"--tools", "--only-tools"} & set(arguments) or os.environ.get("ETCDPILOT_LAB_TOOLS") == "1":
         outcomes += fetch_tools()
     for each in outcomes:

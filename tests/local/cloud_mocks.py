@@ -29,6 +29,7 @@ class CloudMock:
     files: dict[str, bytes] = field(default_factory=dict)
     parts: dict[tuple[str, str], bytes] = field(default_factory=dict)
     locked: dict[str, str] = field(default_factory=dict)
+    tiers: dict[str, str] = field(default_factory=dict)
     has_object_lock: bool = False
     conditions: str = "obeyed"  # or: refused, ignored
     has_role: bool = True
@@ -52,6 +53,10 @@ class CloudMock:
             "gs": json.dumps(google | {"disable_oauth": True}, indent=2),
             "az": f"DefaultEndpointsProtocol=https;AccountName={ACCOUNT};AccountKey={ACCOUNT_KEY}\n",
         }[self.scheme]
+
+    def set_tier(self, path: str, tier: str) -> None:
+        """Move a blob of Azure. `path` begins with the container."""
+        self.tiers[path.removeprefix(f"{BUCKET}/")] = tier
 
     @property
     def role_variables(self) -> dict[str, str]:
@@ -161,6 +166,8 @@ class CloudHandler(BaseHTTPRequestHandler):
         content = self.mock.files.get(name)
         if content is None:
             return error(404, "NoSuchKey")
+        if self.command == "GET" and self.mock.tiers.get(name) == "Archive":
+            return error(409, "BlobArchived")
         headers = tags_of(content) | {"Last-Modified": MODIFIED}
         if self.mock.has_object_lock:
             headers["x-amz-version-id"] = "v1"

@@ -34,18 +34,20 @@ class S3Server:
     filer: str
     process: subprocess.Popen[bytes]
 
+    owner = "owner"  # the user who may create buckets
+
     def make_bucket(self, name: str) -> None:
         request = urllib.request.Request(f"{self.filer}/buckets/{name}/", method="POST")
         urllib.request.urlopen(request, timeout=10).close()
 
     def make_locked_bucket(self, name: str, days: int) -> None:
         """With Object Lock, and a default retention."""
-        self._put_as_owner(f"/{name}", "", {"x-amz-bucket-object-lock-enabled": "true"})
+        self.put_as_owner(f"/{name}", "", {"x-amz-bucket-object-lock-enabled": "true"})
         rule = f"<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>{days}</Days></DefaultRetention></Rule>"
         body = f"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>"
-        self._put_as_owner(f"/{name}?object-lock=", body, {})
+        self.put_as_owner(f"/{name}?object-lock=", body, {})
 
-    def _put_as_owner(self, target: str, body: str, headers: dict[str, str]) -> None:
+    def put_as_owner(self, target: str, body: str, headers: dict[str, str]) -> None:
         """With signature version 4, because obstore has no calls for buckets."""
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         digest = hashlib.sha256(body.encode()).hexdigest()
@@ -57,7 +59,7 @@ class S3Server:
         scope, key = f"{now[:8]}/us-east-1/s3/aws4_request", f"AWS4{SECRET}".encode()
         for part in (*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{asked.hexdigest()}"):
             key = hmac.digest(key, part.encode(), "sha256")
-        login = f"AWS4-HMAC-SHA256 Credential=owner/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+        login = f"AWS4-HMAC-SHA256 Credential={self.owner}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
         request = urllib.request.Request(
             self.endpoint + target, body.encode(), signed | {"Authorization": login}, method="PUT"
         )
@@ -113,20 +115,18 @@ def s3_server(folder: Path, address: str = "127.0.0.1") -> Iterator[S3Server]:
         )
     try:
         server = S3Server(f"http://{address}:{s3}", f"http://{address}:{filer}", process)
-        _wait_until_up(server, folder / "weed.log")
+        wait_until_up(process, folder / "weed.log", server.filer, server.endpoint)
         yield server
     finally:
         process.kill()
         process.wait()
 
 
-def _wait_until_up(server: S3Server, log: Path) -> None:
+def wait_until_up(process: subprocess.Popen[bytes], log: Path, *urls: str) -> None:
     deadline = time.monotonic() + UP_SECONDS
     while True:
-        assert server.process.poll() is None and time.monotonic() < deadline, log.read_text()[
-            -3000:
-        ]
-        if _answers(server.filer) and _answers(server.endpoint):
+        assert process.poll() is None and time.monotonic() < deadline, log.read_text()[-3000:]
+        if all(map(_answers, urls)):
             return
         time.sleep(0.1)
 
@@ -134,8 +134,8 @@ def _wait_until_up(server: S3Server, log: Path) -> None:
 def _answers(url: str) -> bool:
     try:
         urllib.request.urlopen(url, timeout=5).close()
-    except urllib.error.HTTPError:
-        return True  # the server runs, but requires a signature
+    except urllib.error.HTTPError as error:
+        return error.code != 503  # the server runs, but may require a signature
     except OSError:
         return False
     return True

@@ -31,7 +31,9 @@ from msgspec import Struct, field
 from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import (
     AlreadyThere,
+    FileArchived,
     FileLocked,
+    FileUnreadable,
     NotThere,
     SnapshotStore,
     StoreFailed,
@@ -63,6 +65,7 @@ READ_AT_ONCE = 8
 DAMAGED, GIVEN_UP, SPARED = ".damaged", ".lost", ".spared"
 BACKUP_NAME = re.compile(r"[^/]+/(\d{8}T\d{6}Z)-(\d+)-[0-9a-f]{8}")
 INCOMPLETE = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
+ARCHIVED = Fault(FaultKind.ARCHIVED, "the store has moved it to a tier that is offline")
 HOST_SKEW = timedelta(minutes=5)  # between the timers of members, which run at the same time
 SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
@@ -77,7 +80,7 @@ class StoredBackups(Struct, frozen=True):
     unreadable: tuple[tuple[str, str], ...]  # manifests, and why they cannot be read
     untrusted: tuple[tuple[Manifest, str], ...] = ()  # and what is wrong with their signature
     foreign: tuple[Manifest, ...] = ()  # of other clusters with this name, and not in `backups`
-    damage: Mapping[str, Fault] = field(default_factory=dict)  # by name, if no copy is sound
+    damage: Mapping[str, Fault] = field(default_factory=dict)  # by name, if no copy is usable
     manifests: tuple[Manifest, ...] = ()  # all that can be read, from old to new
     attribution: Attribution = field(default_factory=Attribution)
     files: frozenset[str] = frozenset()
@@ -87,6 +90,10 @@ class StoredBackups(Struct, frozen=True):
     @property
     def sound(self) -> list[Manifest]:
         return [each for each in self.backups if each.name not in self.damage]
+
+    @property
+    def archived(self) -> list[str]:
+        return sorted(name for name, fault in self.damage.items() if fault == ARCHIVED)
 
     @property
     def own(self) -> list[Manifest]:
@@ -173,12 +180,14 @@ def may_be_newer(name: str, own: Sequence[Manifest], *, was_restored: bool = Fal
 
 class StoreListing(Struct, frozen=True):
     """`manifests` has, by the name of each backup, its manifest or why that cannot be read.
-    `noted` names those that the state expects here."""
+    `noted` names those that the state expects here, and `archived` those whose snapshot is known
+    to be archived."""
 
     store: SnapshotStore
     sizes: Mapping[str, int]
-    manifests: Mapping[str, Manifest | str]
+    manifests: Mapping[str, Manifest | Fault]
     noted: set[str]
+    archived: set[str]
 
     def has_snapshot(self, manifest: Manifest) -> bool:
         return self.sizes.get(manifest.snapshot_name) == manifest.stored_size
@@ -193,10 +202,17 @@ class StoreListing(Struct, frozen=True):
         return (False, not is_trusted, is_foreign(self.store, manifest), not is_sound)
 
 
-async def backups(store: SnapshotStore, cluster: str, only: str = "") -> StoredBackups:
-    """Judge a cluster's backups in this store and its second one, or `only` that with this name."""
+async def backups(
+    store: SnapshotStore, cluster: str, only: str = "", *, finds_archived: bool = False
+) -> StoredBackups:
+    """Judge a cluster's backups in this store and its second one, or `only` that with this name.
+
+    An archived manifest is always noticed. `finds_archived` also asks for each snapshot: Amazon's
+    lifecycle rules leave small files where they are."""
     prefix = f"{only}." if only else f"{cluster}/"
-    listings = await StorePair.of(store).from_each(lambda each: _listing(each, prefix))
+    listings = await StorePair.of(store).from_each(
+        lambda each: _listing(each, prefix, finds_archived)
+    )
     by_store = {each: _judged([listing]) for each, listing in listings.items()}
     stored = by_store.get(store) or _judged(list(listings.values()))
     return replace(stored, by_store=by_store)
@@ -207,14 +223,35 @@ async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
     return await backups(StorePair.of(store).stores[0], cluster)
 
 
-async def _listing(store: SnapshotStore, prefix: str) -> StoreListing:
+async def _listing(store: SnapshotStore, prefix: str, finds_archived: bool) -> StoreListing:
     state = store.keyring.state  # read first, because a backup may be saved meanwhile
     noted = noted_backups(state, store.url, prefix) if state else set()
     sizes = {entry.name: entry.size for entry in await files_in(store, prefix)}
     gate = asyncio.Semaphore(READ_AT_ONCE)
     names = [name.removesuffix(".json") for name in sizes if name.endswith(".json")]
-    read = await asyncio.gather(*(_try_manifest(store, f"{name}.json", gate) for name in names))
-    return StoreListing(store, sizes, dict(zip(names, read, strict=True)), noted)
+    denials: list[FileUnreadable] = []
+    archived: set[str] = set()
+
+    async def read(name: str) -> Manifest | Fault:
+        async with gate:
+            try:
+                manifest = await read_manifest(store, f"{name}.json")
+            except FileArchived:
+                return ARCHIVED
+            except NotThere:
+                return Fault(FaultKind.UNREADABLE, "it was deleted meanwhile")
+            except (FileUnreadable, SpecError) as error:
+                if isinstance(error, FileUnreadable):
+                    denials.append(error)
+                return Fault(FaultKind.UNREADABLE, error.why or error.what)
+            if finds_archived and await store.is_archived(manifest.snapshot_name):
+                archived.add(name)
+            return manifest
+
+    manifests = dict(zip(names, await asyncio.gather(*map(read, names)), strict=True))
+    if denials and len(denials) == len(names):  # this login may list files, but read none
+        raise denials[0]
+    return StoreListing(store, sizes, manifests, noted, archived)
 
 
 def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
@@ -223,8 +260,10 @@ def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
     for name, other in last.manifests.items():
         if other != read[name] and last.flaws(name) < first.flaws(name):
             read[name] = other
-    unreadable = {name: why for name, why in read.items() if isinstance(why, str)}
+    faults = {name: fault for name, fault in read.items() if isinstance(fault, Fault)}
+    unreadable = {name: fault.what for name, fault in faults.items() if fault != ARCHIVED}
     damage = {x: Fault(FaultKind.UNREADABLE, f"its manifest: {y}") for x, y in unreadable.items()}
+    damage |= dict.fromkeys(faults.keys() - unreadable.keys(), ARCHIVED)
     manifests = [each for each in read.values() if isinstance(each, Manifest)]
     attribution = Attribution.of(Lineage.of(keyring.state), manifests)
     manifests.sort(key=attribution.tree.order)
@@ -241,6 +280,8 @@ def _judged(listings: Sequence[StoreListing]) -> StoredBackups:
             whole.append(manifest)
             if all(manifest.name + DAMAGED in each.sizes for each in holders):
                 damage[manifest.name] = Fault(FaultKind.CHANGED, "it has failed a check")
+            elif all(manifest.name in each.archived for each in holders):
+                damage[manifest.name] = ARCHIVED
         else:
             foreign.append(manifest)
     bare = sorted(x for x in files if x.endswith(SNAPSHOT_ENDINGS) and stem_of(x) not in read)
@@ -390,16 +431,6 @@ def _drafts_with_room(store: SnapshotStore, size: int) -> Path | None:
         if drafts and shutil.disk_usage(drafts).free > size:
             return drafts if os.access(drafts, os.W_OK) else None
     return None
-
-
-async def _try_manifest(store: SnapshotStore, name: str, gate: asyncio.Semaphore) -> Manifest | str:
-    async with gate:
-        try:
-            return await read_manifest(store, name)
-        except NotThere:
-            return "it was deleted meanwhile"
-        except SpecError as error:
-            return error.why or error.what
 
 
 async def _require_same(store: SnapshotStore, manifest: Manifest) -> None:

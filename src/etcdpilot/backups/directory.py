@@ -22,6 +22,7 @@ from typing import IO
 from etcdpilot.backups.interface import (
     CHUNK,
     AlreadyThere,
+    FileUnreadable,
     InUse,
     NotThere,
     Protection,
@@ -75,7 +76,7 @@ class DirectoryStore(SnapshotStore):
         await asyncio.to_thread(self._put, require_name(name), io.BytesIO(content), rename_durably)
 
     async def get(self, name: str) -> AsyncIterator[bytes]:
-        with self._failures(f"read {name}"):
+        with self._failures(f"read {name}", FileUnreadable):
             descriptor = os.open(self._place(name), os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
             with os.fdopen(descriptor, "rb", buffering=0) as file:
                 while chunk := await asyncio.to_thread(file.read, CHUNK):
@@ -175,7 +176,7 @@ class DirectoryStore(SnapshotStore):
             return tuple(sorted(_whole_files(self.root, prefix), key=lambda entry: entry.name))
 
     @contextmanager
-    def _failures(self, doing: str) -> Iterator[None]:
+    def _failures(self, doing: str, kind: type[StoreFailed] = StoreFailed) -> Iterator[None]:
         try:
             yield
         except FileNotFoundError as error:
@@ -186,9 +187,7 @@ class DirectoryStore(SnapshotStore):
                 remedy = f"Free some space in {self.root}, and run this again. Incomplete files are removed."
             elif error.errno == errno.EACCES:
                 remedy = "Run this as the user who takes the backups, or give the files of the store to that user."
-            raise StoreFailed(
-                self.url, f"Could not {doing}.", why=_reason(error), remedy=remedy
-            ) from None
+            raise kind(self.url, f"Could not {doing}.", why=_reason(error), remedy=remedy) from None
 
 
 def give_name(draft: Path, path: Path) -> None:

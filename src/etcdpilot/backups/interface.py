@@ -22,6 +22,7 @@ from etcdpilot.state.store_patience import store_deadline
 PART = r"[A-Za-z0-9][A-Za-z0-9._-]{0,199}"
 NAME = re.compile(rf"{PART}(?:/{PART}){{0,7}}")
 CHUNK = 1 << 20
+REHYDRATE = "Restore or rehydrate its files with your provider's tools, which can take hours."
 
 
 class StoredFile(Struct, frozen=True):
@@ -52,6 +53,14 @@ class StoreMissing(StoreFailed):
     """What is at its place is not the store that has the earlier backups."""
 
     promise = "BAK-019"
+
+
+class FileUnreadable(StoreFailed):
+    """The store answers, but does not give out this file. Others may be readable."""
+
+
+class FileArchived(FileUnreadable):
+    """The file is in a tier that is offline, such as Glacier or Azure's Archive."""
 
 
 class InUse(StoreFailed):
@@ -108,7 +117,11 @@ class SnapshotStore(Protocol):
         """Overwrite a small file, such as a manifest after a test of its backup."""
 
     def get(self, name: str) -> AsyncIterator[bytes]:
-        """The content in pieces. NotThere if it does not exist."""
+        """The content in pieces. NotThere if it does not exist, or FileUnreadable."""
+
+    async def is_archived(self, name: str) -> bool:
+        """Tell whether `get` would raise FileArchived, without a download."""
+        return False
 
     async def list(self, prefix: str = "") -> tuple[StoredFile, ...]:
         """All complete files whose names start with `prefix`, sorted by name."""

@@ -20,8 +20,11 @@ from urllib.parse import urlsplit
 
 from etcdpilot.backups.interface import (
     CHUNK,
+    REHYDRATE,
     AlreadyThere,
+    FileArchived,
     FileLocked,
+    FileUnreadable,
     NoBucket,
     NotThere,
     Protection,
@@ -42,6 +45,7 @@ from etcdpilot.backups.providers import (
 from etcdpilot.backups.store_failures import (
     BUSY,
     OF_ALL_REQUESTS,
+    OF_ONE_FILE,
     PASSING,
     VAGUE,
     StoreTrouble,
@@ -232,7 +236,7 @@ class ObjectStore(SnapshotStore):
     async def get(self, name: str) -> AsyncIterator[bytes]:
         """Lasts as long as bytes arrive, and continues after a broken or silent connection."""
         download, waiting = Download(require_name(name)), bytearray()
-        async with self._failures(f"read {name}"):
+        async with self._failures(f"read {name}", reads_file=True):
             while download.done != download.size:
                 try:
                     async for piece in self._rest_of(download):
@@ -252,6 +256,14 @@ class ObjectStore(SnapshotStore):
                     await self._pause_or_give_up(download)
         if waiting:
             yield bytes(waiting)
+
+    async def is_archived(self, name: str) -> bool:
+        """Ask for one byte, because obstore's listings and heads do not name the tier."""
+        try:
+            await self._obstore.get_range_async(self._store, name, start=0, length=1)
+        except self._errors as error:
+            return judge(error)[0] is StoreTrouble.ARCHIVED
+        return False
 
     async def _rest_of(self, download: Download) -> AsyncIterator[Any]:
         """Over one connection. The ETag makes sure that all pieces are of the same file."""
@@ -420,7 +432,7 @@ class ObjectStore(SnapshotStore):
             raise SpecError(what, why=why, remedy=remedy) from None
 
     @asynccontextmanager
-    async def _failures(self, doing: str) -> AsyncIterator[None]:
+    async def _failures(self, doing: str, *, reads_file: bool = False) -> AsyncIterator[None]:
         await self.require_credentials()
         try:
             yield
@@ -428,7 +440,15 @@ class ObjectStore(SnapshotStore):
             trouble, reason = judge(error)
             if trouble in VAGUE:
                 trouble, reason = await self._cause_by_listing() or (trouble, reason)
-            raise self._failure(f"Could not {doing} in {self.url}.", trouble, reason) from None
+            what = f"Could not {doing} in {self.url}."
+            if reads_file and trouble in OF_ONE_FILE:
+                why, remedy = f"The store denies access: {reason}", self._how_to_get_access()
+                raise FileUnreadable(self.url, what, why=why, remedy=remedy) from None
+            raise self._failure(what, trouble, reason) from None
+
+    def _how_to_get_access(self) -> str:
+        login = KEYS if self.access.source is CredentialSource.KEYS else ROLE
+        return f"{login} {PERMISSIONS} the {self.provider.bucket_word} {self.bucket}."
 
     async def _cause_by_listing(self) -> tuple[StoreTrouble, str] | None:
         """Ask for a listing, whose refusal has a code, and return it if it explains others."""
@@ -459,10 +479,11 @@ class ObjectStore(SnapshotStore):
                 return NotThere(self.url, what, why="The file does not exist.")
             case StoreTrouble.LOCKED:
                 return FileLocked(self.url, what, why=f"The store protects the file: {reason}")
+            case StoreTrouble.ARCHIVED:
+                why = f"The file is archived: {reason}"
+                return FileArchived(self.url, what, why=why, remedy=REHYDRATE)
             case StoreTrouble.REFUSED:
-                has_keys = self.access.source is CredentialSource.KEYS
-                reason = f"The store denies access: {reason}"
-                remedy = f"{KEYS if has_keys else ROLE} {PERMISSIONS} the {bucket}."
+                reason, remedy = f"The store denies access: {reason}", self._how_to_get_access()
             case StoreTrouble.OTHER_REGION:
                 reason, remedy = f"The {bucket} is in another region: {reason}", REGION
             case StoreTrouble.CHANGED:

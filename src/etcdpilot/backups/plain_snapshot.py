@@ -43,7 +43,7 @@ ACCEPTED = (
 )
 ANOTHER = "If it is a copy, fetch it again. Otherwise use another backup."
 TEXT_AFTER = "Text follows the snapshot, as from redirected output. It is ignored."
-NOT_READ = (FaultKind.NOT_A_SNAPSHOT, FaultKind.NO_KEY, FaultKind.NOT_AUTHENTIC)
+NOT_READ = (FaultKind.NOT_A_SNAPSHOT, FaultKind.NO_KEY, FaultKind.NOT_AUTHENTIC, FaultKind.ARCHIVED)
 WAL_APPLIED = "The WAL of this data directory was applied to a copy of its database"
 UNCHECKED_VALUES = "A data directory has no checksum, so a damaged value would go unnoticed."
 

@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec import Struct
 
-from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, is_foreign, mark_verdict
-from etcdpilot.backups.interface import SnapshotStore, StoreFailed
+from etcdpilot.backups.catalogue import ARCHIVED, GIVEN_UP, StoredBackups, is_foreign, mark_verdict
+from etcdpilot.backups.interface import REHYDRATE, FileArchived, SnapshotStore, StoreFailed
 from etcdpilot.backups.plain_snapshot import BackupInput, NoSnapshot
 from etcdpilot.backups.stored_hash import proof_before_reading
 from etcdpilot.backups.stream.chains import MOST_DAMAGED, Chain, Chains
@@ -37,6 +37,7 @@ class CheckedCopy(Struct, frozen=True):
     given_up: bool = False
     advice: Advice = ""
     is_missing: bool = False  # a whole store
+    is_retired: bool = False  # it is archived, and newer backups do not need it
     proof: str = ""  # by which `doctor` knows the sound file again
 
     @property
@@ -47,6 +48,10 @@ class CheckedCopy(Struct, frozen=True):
     def needs_repair(self) -> bool:
         return bool(self.damaged) and not self.given_up
 
+    @property
+    def passes(self) -> bool:
+        return self.verdict.sound or self.given_up or self.is_retired
+
 
 async def check_backup(
     store: SnapshotStore, both: StoredBackups, name: str, examine: Examiner, *, is_named: bool
@@ -56,7 +61,10 @@ async def check_backup(
     manifest, fault = stored.manifest(name), stored.damage.get(name)
     advice: Advice = ""
     proof = ""
-    if manifest is None or manifest.manifest_name in stored.without_snapshot:
+    archived = Verdict((ARCHIVED,), was_read=False)
+    if fault == ARCHIVED:
+        verdict, advice = archived, REHYDRATE
+    elif manifest is None or manifest.manifest_name in stored.without_snapshot:
         verdict = Verdict((fault or Fault(FaultKind.MISSING, "this store has no complete copy"),))
     else:
         proof = await proof_before_reading(store, manifest)
@@ -66,6 +74,8 @@ async def check_backup(
         except NoSnapshot as error:
             verdict = error.verdict
             advice = "" if verdict.was_read else error.advice
+        except FileArchived:
+            verdict, advice = archived, REHYDRATE
         except StoreFailed as error:
             verdict = unreadable(error.summary)
         if (verdict.was_read or not is_damage(verdict)) and not is_foreign(store, manifest):

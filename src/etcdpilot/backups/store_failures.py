@@ -14,6 +14,7 @@ class StoreTrouble(Enum):
     TAKEN = "taken"
     CHANGED = "changed"
     LOCKED = "locked"
+    ARCHIVED = "archived"
     NEEDS_CHECKSUM = "needs checksum"  # as buckets with Object Lock do
     NOT_IMPLEMENTED = "not implemented"
     TOO_SLOW = "too slow"
@@ -32,6 +33,9 @@ BUSY = (StoreTrouble.THROTTLED, StoreTrouble.UNAVAILABLE, StoreTrouble.DROPPED)
 PASSING = (*BUSY, StoreTrouble.NOT_LISTENING, StoreTrouble.TOO_SLOW, StoreTrouble.OTHER)
 # The answer to HEAD has no body, and some servers deny access to a bucket that does not exist.
 VAGUE = (StoreTrouble.REFUSED, StoreTrouble.BAD_REQUEST)
+# Why a store may refuse to read one file: its owner, or the key with which the store encrypts it.
+# Azure says the latter with the status 409, which obstore takes for a name that is taken.
+OF_ONE_FILE = (*VAGUE, StoreTrouble.TAKEN)
 OF_ALL_REQUESTS = (
     StoreTrouble.NO_BUCKET,
     StoreTrouble.OTHER_REGION,
@@ -67,6 +71,9 @@ BY_CODE = {
             *("AuthorizationFailure", "AuthorizationPermissionMismatch"),
         ),
         StoreTrouble.REFUSED,
+    ),
+    **dict.fromkeys(
+        ("InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"), StoreTrouble.ARCHIVED
     ),
     "MissingContentMD5": StoreTrouble.NEEDS_CHECKSUM,
     "NotImplemented": StoreTrouble.NOT_IMPLEMENTED,

@@ -10,6 +10,7 @@ from itertools import product
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import (
+    ARCHIVED,
     INCOMPLETE,
     StoredBackups,
     fetched,
@@ -20,6 +21,8 @@ from etcdpilot.backups.catalogue import (
 from etcdpilot.backups.catalogue import backups as backups
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import (
+    REHYDRATE,
+    FileArchived,
     NotThere,
     SnapshotStore,
     StoreFailed,
@@ -149,6 +152,8 @@ async def _open_sound_copy(
 ) -> BackupInput:
     """Try each copy of the manifest with each copy of the snapshot, until two fit."""
     best, errors = stored.manifest(name), list[EtcdpilotError]()
+    if name in stored.archived:
+        raise archived_backup(name)
     if best is None:
         raise damaged_backup(name, stored.damage[name])
     first, *others = (each.manifest(name) for each in stored.by_store.values())
@@ -161,6 +166,8 @@ async def _open_sound_copy(
                 raise damaged_backup(name, faults[0])
         except NotThere:
             errors.append(damaged_backup(name, INCOMPLETE))
+        except FileArchived:
+            errors.append(archived_backup(name))
         except (NoSnapshot, StoreFailed) as error:
             if isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NO_KEY:
                 raise
@@ -170,6 +177,11 @@ async def _open_sound_copy(
                 pair.note_detour(f"{name} is missing or damaged.")
             return found
     raise errors[0]
+
+
+def archived_backup(name: str) -> NoSnapshot:
+    remedy = Remedy(f"{REHYDRATE} Or name another backup. To list all:", Command("backup list"))
+    return NoSnapshot(f"{name} is archived.", ARCHIVED, remedy)
 
 
 @asynccontextmanager

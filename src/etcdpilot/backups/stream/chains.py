@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP, StoredBackups, backups
 from etcdpilot.backups.interface import (
+    FileUnreadable,
     NoBucket,
     NotThere,
     SnapshotStore,
@@ -120,6 +121,7 @@ class Chains:
     noted: Recording | None = None
     sizes: dict[str, dict[int, int]] = field(default_factory=dict)  # by cluster ID and number
     unsigned: set[str] = field(default_factory=set)
+    finds_archived: bool = False  # as for `backups`
     marks: set[str] = field(default_factory=set, init=False)  # that checks have left in the store
     broken: dict[tuple[str, int], str] = field(default_factory=dict, init=False)  # and why
     _suspects: set[tuple[str, int]] = field(default_factory=set, init=False)
@@ -143,7 +145,7 @@ class Chains:
         return tuple(file for files in listed.values() for file in files)
 
     async def backups(self, only: str = "") -> StoredBackups:
-        return await backups(self.store, self.cluster, only)
+        return await backups(self.store, self.cluster, only, finds_archived=self.finds_archived)
 
     @property
     def witness(self) -> Recording | None:
@@ -190,6 +192,8 @@ class Chains:
             raise
         except NotThere:
             raise BrokenChain(self.missing(cluster_id, number)) from None
+        except FileUnreadable as error:
+            raise BrokenChain(f"The segment {name} cannot be read. {error.why}") from None
         except BadSegment as wrong:
             raise BrokenChain(f"The segment {name} {wrong}.") from None
         if (

@@ -5,7 +5,14 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from etcdpilot.backups.catalogue import DAMAGED, GIVEN_UP
-from etcdpilot.backups.interface import AlreadyThere, NoBucket, NotThere, SnapshotStore, StoreFailed
+from etcdpilot.backups.interface import (
+    AlreadyThere,
+    FileUnreadable,
+    NoBucket,
+    NotThere,
+    SnapshotStore,
+    StoreFailed,
+)
 from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.second_store import DamagedOriginal, copy_backup
 from etcdpilot.backups.stream.chains import Chains, content_of
@@ -74,7 +81,7 @@ class ChainMirror:
             if isinstance(error, NoBucket):
                 raise
             return False
-        except BadSegment:
+        except BadSegment, FileUnreadable:
             base = None
         if base is None or (keys.recipients and not base.recipients and not is_encrypted(content)):
             self._left_out.add(name)
@@ -97,7 +104,7 @@ class ChainMirror:
             try:
                 for manifest in (await source.backups(base.name)).manifests:
                     await copy_backup(manifest, source.store, target.store)
-            except (DamagedOriginal, NotThere, SpecError) as error:
+            except (DamagedOriginal, FileUnreadable, NotThere, SpecError) as error:
                 self._problem = f"{base.name} was not copied. {error.what}"
         self._bases.add((target.store.url, base.name))
 

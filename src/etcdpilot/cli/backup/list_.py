@@ -118,7 +118,9 @@ def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict
     from etcdpilot.console.recovery.moments import periods_document, periods_text
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
-    stored, chains = asyncio.run(chains_in(where.store, where.cluster, where.chosen.state).own())
+    reader = chains_in(where.store, where.cluster, where.chosen.state)
+    reader.finds_archived = True
+    stored, chains = asyncio.run(reader.own())
     folder = None if url else other_folder(where)
     others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
     warnings = StorePair.of(where.store).warnings

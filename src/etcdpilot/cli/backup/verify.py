@@ -87,7 +87,7 @@ def verify(
         settings = finder.where.chosen.wanted.backup
         is_known = settings and finder.where.store.url in (x.store for x in settings.stores)
         click.echo(shown(repair_advice(None if is_known else url, *key_options())), err=True)
-    sys.exit(0 if copies and all(each.verdict.sound or each.given_up for each in copies) else 1)
+    sys.exit(0 if copies and all(each.passes for each in copies) else 1)
 
 
 def worst_copies(copies: list[CheckedCopy]) -> list[CheckedCopy]:

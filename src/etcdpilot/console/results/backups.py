@@ -107,7 +107,10 @@ def troubles_of(stored: StoredBackups, sign: str = "!") -> list[str]:
         for x in _abandoned(stored)[-1:]
     ]
     for name, fault in sorted(stored.damage.items()):
-        lines.append(f"{sign} {clean(name)}: damaged: {clean(fault.what)}")
+        if name in stored.archived:
+            lines.append(f"! {clean(name)}: {fault}")
+        else:
+            lines.append(f"{sign} {clean(name)}: damaged: {clean(fault.what)}")
     for copy in _damaged_copies(stored):
         lines.append(clean("! {name}: damaged in {store}: {why}".format_map(copy)))
     lines += [
@@ -132,7 +135,7 @@ def _damaged_copies(stored: StoredBackups) -> Iterator[dict[str, str]]:
     for store, alone in stored.by_store.items():
         faults = {name: fault.what for name, fault in alone.damage.items()}
         faults |= {manifest.name: why for manifest, why in alone.untrusted}
-        for name in sorted(faults.keys() & sound):
+        for name in sorted(faults.keys() & sound - set(alone.archived)):
             yield {"name": name, "store": store.url, "why": faults[name]}
 
 
@@ -183,7 +186,8 @@ def backups_document(stored: StoredBackups) -> dict[str, Any]:
     return {
         "backups": [{"name": manifest.name, **manifest.to_json()} for manifest in complete],
         "foreign": [{"name": x.name, "lineage": _lineage(stored, x)} for x in stored.foreign],
-        "damaged": sorted(stored.damage),
+        "damaged": sorted(stored.damage.keys() - stored.archived),
+        "archived": stored.archived,
         "damaged_copies": list(_damaged_copies(stored)),
         "abandoned": _abandoned(stored),
         "latest": stored.latest,

@@ -102,7 +102,7 @@ async def repair_backups(report: ResourceReport, cluster: Cluster) -> Advice:
     store, examine = store_of(cluster.wanted, cluster.state), partial(judge, expected=Expected())
     copies = await StoreCheck(store, cluster.wanted, cluster.state, examine).repair()
     await write_backup_list(report, cluster)
-    if damaged := [each for each in copies if not (each.verdict.sound or each.given_up)]:
+    if damaged := [each for each in copies if not each.passes]:
         raise ClusterFailed(
             "Some backups or recorded changes are still damaged, or cannot be read.",
             why="\n".join(f"{each.where}: {each.verdict.faults[0].what}" for each in damaged),
@@ -111,7 +111,8 @@ async def repair_backups(report: ResourceReport, cluster: Cluster) -> Advice:
             ),
         )
     given_up = sum(each.given_up for each in copies)
-    result = f"Intact copies: {len(copies) - given_up}. Given up: {given_up}."
+    intact = sum(each.verdict.sound for each in copies)
+    result = f"Intact copies: {intact}. Given up: {given_up}."
     report.event("BackupsRepaired", result)
     return result
 

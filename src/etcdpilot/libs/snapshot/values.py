@@ -277,6 +277,7 @@ class FaultKind(Enum):
     """What may be wrong with a file that should be a snapshot."""
 
     UNREADABLE = "unreadable"  # it could not be opened or read
+    ARCHIVED = "archived"  # in a tier of its store that is offline
     NOT_A_SNAPSHOT = "not a snapshot"  # no database page in it
     NO_CHECKSUM = "no checksum"  # a copied member/snap/db, or a snapshot whose trailer was cut off
     MISSING = "missing"  # from a store that should have it

@@ -158,7 +158,8 @@ def unreadable_newer(
     _, revision = max(newest.saved_to, newest.recorded_to)
     latest = BACKUP_NAME.fullmatch(stored.latest or "")
     if is_recorded and latest and latest[0] in stored.damage and int(latest[2]) > revision:
-        return f"{latest[0]} is newer than the recording, but damaged."
+        fault = "archived" if latest[0] in stored.archived else "damaged"
+        return f"{latest[0]} is newer than the recording, but {fault}."
     takes_snapshot = newest.snapshot and (not is_recorded or newest.snapshot_repeats_recording)
     if takes_snapshot and own_chains and may_end_later(chains, own_chains[-1], newest):
         return "The recording may have newer data than the snapshots, but is damaged."

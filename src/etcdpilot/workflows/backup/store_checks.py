@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.backups.catalogue import GIVEN_UP, StoredBackups, backups, stem_of
+from etcdpilot.backups.catalogue import ARCHIVED, GIVEN_UP, StoredBackups, backups, stem_of
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.second_store import repair_backup
@@ -58,7 +58,9 @@ class StoreCheck:
             for store, alone in stored.by_store.items()
             if name in self._expected(stored, store) or alone.manifest(name)
         ]
-        self._note(stored, [each for each in copies if name in stored.names])
+        is_old = name != stored.latest
+        noted = [x for x in copies if not (is_old and ARCHIVED in x.verdict.faults)]
+        self._note(stored, noted if name in stored.names else [])
         return [
             *(replace(each, name=word, given_up=False) for each in copies),
             *self._failed_stores(),
@@ -87,6 +89,13 @@ class StoreCheck:
             ]
             snapshots = [
                 replace(each, given_up=True) if each.damaged and each.where in accepted else each
+                for each in snapshots
+            ]
+            needed = {*bases, stored.latest}
+            snapshots = [
+                replace(each, damaged=(), is_retired=True)
+                if ARCHIVED in each.verdict.faults and each.name not in needed
+                else each
                 for each in snapshots
             ]
             copies += snapshots
