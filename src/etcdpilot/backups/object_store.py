@@ -156,7 +156,11 @@ class ObjectStore(SnapshotStore):
             try:
                 await self._upload(ONE_REQUEST_WITHIN, name, path, PART_BYTES, PARTS_AT_ONCE)
             except self._errors as error:
-                if judge(error)[0] is not StoreTrouble.TOO_SLOW:
+                trouble = judge(error)[0]
+                if trouble is StoreTrouble.BAD_REQUEST:
+                    # Azure discards our blocks when another upload of this name is completed.
+                    await self._require_new(name)
+                if trouble is not StoreTrouble.TOO_SLOW:
                     raise
                 # This also fails if the store has stopped answering, which ends the upload.
                 if not await self._is_there(name):
