@@ -146,7 +146,7 @@ def test_a_host_whose_peer_port_is_closed_is_not_registered_and_joins_once_it_is
     # The other direction: a joining member connects to all others.
     closed_port(site, 1, 2380, source=new.address)
     said = site.run("member", "add", "etcd-3", new.address, "--yes", code=3).stderr
-    assert f"etcd-3: It cannot reach etcd-1 at {site.lab.hosts[1].address}, port 2380" in said
+    assert f"etcd-3 cannot reach etcd-1 at {site.lab.hosts[1].address}, port 2380" in said
     assert len(site.ctl("member", "list").splitlines()) == 3
     opened_port(site, 1)
     site.run("member", "add", "etcd-3", new.address, "--yes")

@@ -55,8 +55,8 @@ def test_ports_that_a_firewall_rejects_are_found_before_a_member_listens(
                 succeeds(["nft", "delete table ip closed"])
     words = " ".join(said.split())
     assert f"etcd-0 and etcd-2 at {h2.address}, ports 2379 and 2380" in words
-    assert "firewall-cmd --zone internal --add-port=2379/tcp --add-port=2380/tcp" in words
-    assert "ufw allow 2380/tcp" in words and "ufw allow 2379" not in words
+    assert "firewall-cmd --zone internal --add-port=2379/tcp" in words
+    assert f"from {h2.address} to any port 2380" in words and "ufw allow 2379" not in words
     report = site.json_output("check", "hosts")
     assert "CLU-011" not in {each["rule"] for each in report["findings"]}
     assert len(report["from_here"]) == 3 and ":23" not in h2.output_of("ss -Hltn")

@@ -129,6 +129,22 @@ def test_a_larger_quota_lets_a_full_server_start_as_the_same_member(build, size)
 
 
 @only_long
+def test_a_survivor_with_a_dedicated_disk_is_reset_on_that_disk(build, three_hosts):
+    three_hosts.hosts[1].disk(K3S_DATA, 1000)
+    user = build("k3s", 2)
+    lost, survivor = user.hosts
+    lost.power_cut()
+    user.hosts = [survivor]
+    systemctl(user, "restart", survivor)
+    wait_for_line(user, survivor, "leaderelection lost")
+
+    user.follow(first_finding(user, "CLU-003")["remedy"])
+
+    assert_one_cluster_with(user)
+    survivor.run(f"mountpoint {K3S_DATA} && test -d {K3S_DATA}/member.old")
+
+
+@only_long
 def test_a_removed_server_rejoins_on_a_dedicated_disk(build, three_hosts):
     three_hosts.hosts[2].disk(K3S_DATA, 1000)
     user = build("k3s")

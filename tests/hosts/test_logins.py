@@ -25,6 +25,13 @@ auth sufficient pam_faillock.so authsucc deny=3
 END
 mkdir -p /run/faillock
 """
+# pam_stress asks for a secret, and accepts any.
+SECOND_FACTOR = """
+auth requisite pam_unix.so nodelay
+auth required pam_stress.so
+@include common-account
+@include common-session-noninteractive
+"""
 
 
 def wrong_passwords(hosts):
@@ -100,9 +107,12 @@ async def test_sudo_gets_no_password_unless_it_asks(at_controller, monkeypatch):
 
 async def test_the_layer_that_fails_is_named(at_controller, monkeypatch):
     host = at_controller.hosts[0]
-    host.run("echo 'Defaults:admin requiretty' >/etc/sudoers.d/a")
-    (command,) = (await refusal(at_controller)).advice.commands
-    host.run(command.line())
+    host.run("echo 'Defaults:admin requiretty, noexec' >/etc/sudoers.d/a")
+    for cause in ("requiretty", "noexec"):
+        refused = await refusal(at_controller)
+        assert cause in refused.why
+        (command,) = refused.advice.commands
+        host.run(command.line())
     async with over_ssh(at_controller, user="admin") as works:
         assert await works.shell.run("testing", "id -un") == b"root\n"
 
@@ -116,8 +126,30 @@ async def test_the_layer_that_fails_is_named(at_controller, monkeypatch):
     assert "but sudo failed" in why and "> C: Richtlinie fehlt" in why
     host.run("rm /usr/bin/sudo")
     assert "has no sudo" in (await refusal(at_controller)).why
+    host.run("chage --lastday 0 clerk")
+    assert "passwd clerk" in str((await refusal(at_controller, "clerk")).advice)
     host.run("usermod -s /usr/sbin/nologin admin")
     assert "the login shell ended" in (await refusal(at_controller)).why
+
+
+async def test_a_sudo_that_wants_another_answer_is_not_said_to_get_a_wrong_password(
+    at_controller, monkeypatch
+):
+    host = at_controller.hosts[0]
+    ask_for_sudo_password([host])
+    host.run("echo root:other | chpasswd -c MD5; echo Defaults targetpw >/etc/sudoers.d/suse")
+    monkeypatch.setenv(VARIABLE, SUDO_PASSWORD)
+    assert "the password of root, not of clerk" in (await refusal(at_controller, "clerk")).why
+    monkeypatch.setenv(VARIABLE, "other")
+    async with over_ssh(at_controller, user="clerk") as works:
+        assert await works.shell.run("testing", "id -un") == b"root\n"
+
+    host.write_offline("etc/pam.d/sudo", SECOND_FACTOR)
+    refused = await refusal(at_controller, "clerk")
+    assert "a second question" in refused.why
+    host.run(refused.advice.commands[0].line())
+    async with over_ssh(at_controller, user="clerk") as works:
+        assert await works.shell.run("testing", "id -un") == b"root\n"
 
 
 async def test_a_wrapper_of_the_login_changes_no_answer_or_is_refused(at_controller):

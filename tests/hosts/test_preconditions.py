@@ -46,7 +46,9 @@ def test_all_problems_are_named_at_once_and_their_commands_help(three_hosts, tmp
         errors = {each["rule"] for each in report["findings"] if each["severity"] == "error"}
         assert {"CLU-011", "HOST-013", "HOST-016", "TOOL-003"} <= errors
 
+        assert f"ip saddr {second.address} tcp dport 2380" in said
         run_printed_commands(said, by_member(hosts))
+        assert "CLU-011" not in {x["rule"] for x in site.json_output("check", "hosts")["findings"]}
         second.run("umount /usr/local/libexec")
         third.run("mv /root/namei /usr/bin")
         site.apply()
@@ -79,8 +81,11 @@ def test_the_printed_commands_open_firewalld_ufw_and_iptables(three_hosts, tmp_p
     with own_firewalls(three_hosts):
         for host, firewall in zip(three_hosts.hosts, ("firewalld", "ufw", "iptables"), strict=True):
             close_with(host, firewall)
+        bind = f"firewall-cmd --zone work --add-source {three_hosts.hosts[1].address}/32"
+        three_hosts.hosts[0].run(f"{bind} && {bind} --permanent")
         said = site.apply(code=3)
         assert all(f"{each} is active" in said for each in ("firewalld", "ufw", "iptables"))
         run_printed_commands(said, by_member(three_hosts.hosts))
         three_hosts.hosts[0].run("firewall-cmd --reload")
         assert "through SSH" not in site.apply() and site.healthy()
+        assert "CLU-011" not in {x["rule"] for x in site.json_output("check", "hosts")["findings"]}

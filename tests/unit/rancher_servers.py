@@ -16,6 +16,7 @@ class Server:
     joins: Server | None = None
     history: str = "old"
     runs: bool = True
+    umask: str = "077"
 
     def run(self, words: list[str]) -> None:
         match words:
@@ -27,11 +28,14 @@ class Server:
             case ["test", *_, "/k/server/db/etcd/member", _]:
                 assert not self.runs, "the data of a running member was renamed"
                 self.history = ""
+            case ["umask", mask]:
+                self.umask = mask
             case [_, "server", "--cluster-reset", *flags]:
                 self.reset(flags)
 
     def reset(self, flags: list[str]) -> None:
         assert not self.runs, "the ports are in use"
+        assert self.umask == "022", "the pods of the reset cannot read their files"
         assert self.joins is None, "a reset is refused while a server URL is set"
         assert f"--node-ip={self.address}" in flags, "the next start finds another peer URL"
         assert flags[flags.index("--data-dir") + 1] == "/k"

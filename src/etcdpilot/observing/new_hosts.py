@@ -155,7 +155,9 @@ async def has_stopped(member: MemberSpec, accepting: Accepting, hosts: ClusterHo
     return any(why != "" for why in answers)
 
 
-async def read_firewalls(links: Sequence[Link], hosts: ClusterHosts) -> dict[str, Firewall]:
+async def read_firewalls(
+    links: Sequence[Link], members: Sequence[MemberSpec], hosts: ClusterHosts
+) -> dict[str, Firewall]:
     """Find the active firewall of each member that has a blocked port."""
     firewalls = {}
 
@@ -169,6 +171,7 @@ async def read_firewalls(links: Sequence[Link], hosts: ClusterHosts) -> dict[str
                 "",
                 "",
                 address,
+                " ".join(dict.fromkeys(map(host_of, members))),
                 changes=False,
             )
             if firewall := measurements.measured(printed).firewall:

@@ -132,13 +132,17 @@ def blocked_ports(
         if own := [link for link in links if link.target == name and link.blocked]:
             blocked[name] = own
     cures = {
-        name: (sorted({port for link in own for port, _ in link.blocked}), firewalls.get(name))
+        name: (
+            sorted({port for link in own for port, _ in link.blocked}),
+            firewalls.get(name),
+            peer_ports[name],
+        )
         for name, own in blocked.items()
     }
-    for name, (ports, firewall) in cures.items():
+    for name, (ports, firewall, peer_port) in cures.items():
         alike = tuple(each for each in cures if cures[each] == cures[name])
-        remedy = opening(ports, hosts_of(alike), firewall)
-        yield blocked_member(blocked[name], ports, peer_ports[name], remedy)
+        remedy = opening(ports, hosts_of(alike), firewall, peer_port)
+        yield blocked_member(blocked[name], ports, peer_port, remedy)
 
 
 def blocked_member(links: list[Link], ports: list[int], peer_port: int, remedy: Remedy) -> Finding:
@@ -157,7 +161,7 @@ def blocked_member(links: list[Link], ports: list[int], peer_port: int, remedy: 
     if sources[1:] or not between_members:
         what = f"It cannot be reached from {listed(sources)} at {closed}: {reasons}."
         return Finding("CLU-011", severity, first.target, what, why, remedy)
-    what = f"It cannot reach {first.target} at {closed}: {reasons}."
+    what = f"{first.source} cannot reach {first.target} at {closed}: {reasons}."
     return Finding("CLU-011", severity, first.source, what, why, remedy)
 
 

@@ -13,6 +13,8 @@ NOT_ALLOWED = re.compile(
 )
 NEEDS_PASSWORD = re.compile(r"(password|terminal|authentication) is required", re.IGNORECASE)
 WRONG_PASSWORD = re.compile(r"incorrect (password|authentication)")
+EXPIRED_PASSWORD = re.compile(r"password has expired|Password change required|change your password")
+NO_EXEC = "etcdpilot-can-run-no-program"  # a line of our own shell
 LONGEST_LINE = 200  # sudo repeats the whole command that it refuses
 
 
@@ -40,6 +42,25 @@ def needs_password(of_sudo: str) -> bool:
     return bool(NEEDS_PASSWORD.search(of_sudo))
 
 
+def follows_right_password(of_sudo: str) -> bool:
+    """Tell whether this failure can only happen after sudo has accepted the password."""
+    return NO_EXEC in of_sudo.splitlines() or bool(NOT_ALLOWED.search(of_sudo))
+
+
+def other_password(user: str, owner: str) -> NoRootShell:
+    return NoRootShell(
+        f"It asks for the password of {owner}, not of {user}, as with `targetpw` or `rootpw`.",
+        f"Give etcdpilot the password of {owner}.",
+    )
+
+
+def second_question(user: str) -> NoRootShell:
+    return NoRootShell(
+        "It asks a second question, such as for a one-time code, which etcdpilot cannot answer.",
+        sudoers_advice(f"{user} ALL=(ALL) NOPASSWD: ALL", "zz-etcdpilot"),
+    )
+
+
 def merged_outputs(user: str) -> NoRootShell:
     return NoRootShell(
         f"The login of {user} merges standard error into standard output, as session recorders "
@@ -58,6 +79,14 @@ def lost_errors(user: str) -> NoRootShell:
 
 
 def of_login_shell(user: str, output: str, *, is_late: bool) -> NoRootShell:
+    if EXPIRED_PASSWORD.search(output):
+        return NoRootShell(
+            with_output(f"The password of {user} has expired, which also blocks its key.", output),
+            Remedy(
+                "Log in with ssh, which asks for a new one. Or set one, as root on the host:",
+                Command.shell("passwd {}", user),
+            ),
+        )
     ended = "did not run the command in time" if is_late else "ended without running the command"
     return NoRootShell(
         with_output(f"sshd accepted {user}, but the login shell {ended}.", output),
@@ -76,6 +105,10 @@ def of_sudo(user: str, output: str, *, is_late: bool) -> NoRootShell:
     if NEEDS_TERMINAL in output:
         why = "sudo on the host works only with a terminal (requiretty)."
         return NoRootShell(why, sudoers_advice(f"Defaults:{user} !requiretty", "etcdpilot-tty"))
+    if NO_EXEC in output.splitlines():
+        why = f"sudo does not let the root shell of {user} run programs (noexec)."
+        allow = sudoers_advice(f"Defaults:{user} !noexec", "zz-etcdpilot-exec")
+        return NoRootShell(why, Remedy(allow, "If its rule has the tag NOEXEC, remove that."))
     if NOT_ALLOWED.search(output):
         why = with_output(f"sudo does not let {user} run a shell as root.", output)
         return NoRootShell(why, sudoers_advice(f"{user} ALL=(ALL) ALL", "etcdpilot"))

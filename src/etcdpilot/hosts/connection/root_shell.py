@@ -6,6 +6,7 @@ the outputs are still separate. What precedes them, such as an `echo` in .bashrc
 """
 
 import asyncio
+import re
 import socket
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
@@ -30,6 +31,8 @@ LOGIN_OUT, LOGIN_ERR = b"\0login out\0", b"\0login err\0"
 ROOT_OUT, ROOT_ERR = b"\0root out\0", b"\0root err\0"
 NO_SUDO = b"\0no sudo\0"
 PROMPT = "etcdpilot-asks-for-the-password"
+# sudo replaces %p with the user whose password it wants, and uses this prompt for all questions.
+WHOLE_PROMPT = re.compile(rf"{PROMPT}-of-([^:]*):")
 
 # The login shell parses the next two scripts, and may be csh or fish. So they have no newline, no
 # `!` and no double backslash. The locale keeps sudo's messages in English.
@@ -41,8 +44,10 @@ BECOME_ROOT = (
 )
 # Reads a mark, then the script as one line, with `$n` instead of newlines. `read` stops at its end,
 # so that the rest is the input of the script. The exit status follows the mark on the output,
-# because a wrapper of the login may lose it, or print more.
+# because a wrapper of the login may lose it, or print more. Under sudo's `noexec`, a shell starts,
+# but can run no program.
 WAIT_FOR_SCRIPT = (
+    f"/bin/sh -c : || {{ echo {login_failures.NO_EXEC} >&2; exit 126; }}; "
     r'printf "\0root out\0"; printf "\0root err\0" >&2; n=$(printf "\n."); n=${n%.}; '
     r'read -r mark && IFS= read -r line || exit; (eval "$line"); printf "%s%03d" "$mark" "$?"'
 )
@@ -55,7 +60,7 @@ def waiting_command(*, with_password: bool) -> str:
     Without a password, sudo must not ask: pam_faillock counts an unanswered question as a failure.
     """
     if with_password:
-        through = BECOME_ROOT + f'exec sudo -S -p {PROMPT} /bin/sh -c "$@"'
+        through = BECOME_ROOT + f'exec sudo -S -p {PROMPT}-of-%p: /bin/sh -c "$@"'
     else:
         through = BECOME_ROOT + 'exec sudo -n /bin/sh -c "$@"'
     return command(WAIT_FOR_SCRIPT, through=through)
@@ -90,8 +95,22 @@ class Greeting:
     @property
     def of_sudo(self) -> str:
         """Return what sudo has printed, without its prompts."""
+        return WHOLE_PROMPT.sub("", self._after_login)
+
+    @property
+    def _after_login(self) -> str:
         printed = self.out.partition(LOGIN_OUT)[2] + self.err.partition(LOGIN_ERR)[2]
-        return printed.decode(errors="replace").replace(PROMPT, "")
+        return printed.decode(errors="replace")
+
+    def other_question(self, user: str) -> NoRootShell | None:
+        """Explain a failed dialog, if sudo has wanted something else than this user's password."""
+        parts = WHOLE_PROMPT.split(self._after_login)
+        owners, replies = parts[1::2], parts[2::2]
+        if self.prompts > 1 and replies and not replies[0].strip():
+            return login_failures.second_question(user)
+        if owners and owners[0] not in (user, "%p"):
+            return login_failures.other_password(user, owners[0])
+        return None
 
     @property
     def wants_password(self) -> bool:
@@ -169,8 +188,10 @@ class RootShells:
                 return process
             host, printed = self._login.host, greeting.of_sudo
             if greeting.prompts > 1 or login_failures.WRONG_PASSWORD.search(printed):
-                raise password.note_rejected(account, user, host, printed)
-            if greeting.prompts and not login_failures.NOT_ALLOWED.search(printed):
+                raise password.note_rejected(
+                    account, user, host, printed, greeting.other_question(user)
+                )
+            if greeting.prompts and not login_failures.follows_right_password(printed):
                 password.note_doubt(host)
             raise greeting.failure(user)
 

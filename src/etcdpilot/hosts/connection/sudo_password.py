@@ -78,10 +78,19 @@ class SudoPassword:
         if not self._accepted:
             self._rejected_on, self._verdict = host, "has not accepted"
 
-    def note_rejected(self, account: str, user: str, host: str, of_sudo: str) -> NoRootShell:
-        """Remember that sudo has rejected the password, and return the error."""
+    def note_rejected(
+        self, account: str, user: str, host: str, of_sudo: str, cause: NoRootShell | None = None
+    ) -> NoRootShell:
+        """Remember that sudo has rejected the password, and return the error.
+
+        `cause` says why the password may be right all the same.
+        """
         self._accepted.discard(account)
         self._rejected_on = host
+        if cause:
+            why = f"sudo on {host} has not accepted the password {self._origin}. {cause.why}"
+            remedy = Remedy(cause.remedy, self._correction)
+            return NoRootShell(login_failures.with_output(why, of_sudo), remedy)
         why = f"sudo on {host} has rejected the password of {user} {self._origin}."
         return NoRootShell(login_failures.with_output(why, of_sudo), self._correction)
 
@@ -102,11 +111,13 @@ class PasswordFile(SudoPassword):
             marked, _, host = self._mark.read_text(errors="replace").partition("\n")
             self._rejected_on = host.strip() if marked == stamp else ""
 
-    def note_rejected(self, account: str, user: str, host: str, of_sudo: str) -> NoRootShell:
+    def note_rejected(
+        self, account: str, user: str, host: str, of_sudo: str, cause: NoRootShell | None = None
+    ) -> NoRootShell:
         with suppress(OSError):  # a timer's unit has a cache to which it can write
             make_directory(self._mark.parent)
             write_private(self._mark, f"{self._stamp}\n{host}\n".encode())
-        return super().note_rejected(account, user, host, of_sudo)
+        return super().note_rejected(account, user, host, of_sudo, cause)
 
 
 KNOWN: dict[tuple[str, str], SudoPassword] = {}  # by the source, and what tells its contents apart

@@ -9,6 +9,8 @@ user has put in the place of the file.
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
+from ipaddress import ip_address
 
 from msgspec import Struct
 
@@ -18,16 +20,38 @@ from etcdpilot.model.state.locks import printable
 
 SECONDS = 60.0
 
-# A script, or the end of one, whose $4 is the address of the member. firewalld and ufw come first,
-# because they write the rules of the others.
+# A script, or the end of one, whose $4 is the address of the member, and $5 those of all members.
+# firewalld and ufw come first, because they write the rules of the others. sudo removes SSH_CLIENT
+# from the environment, but the processes above it still have it.
 FIREWALL = r"""
 say() { printf '%s\0' "$@"; }
 case $4 in *:*) tables=ip6tables ;; *) tables=iptables ;; esac
+for member in ${5:-}; do
+    say member "$member $(getent ahosts "$member" | sed -n 's/ *STREAM.*//p')"
+done
+process=$$ caller=''
+while [ -z "$caller" ] && [ "${process:-0}" -gt 1 ]; do
+    caller=$(tr '\0' '\n' 2>/dev/null <"/proc/$process/environ" | sed -n 's/^SSH_CLIENT=\([^ ]*\).*/\1/p')
+    process=$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$process/status" 2>/dev/null)
+done
+say caller "$caller"
 if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; then
     device='' zone=''
     [ -z "$4" ] || device=$(ip -o addr show to "$4" 2>/dev/null | sed -n '1s/^[0-9]*: *\([^ @]*\).*/\1/p')
     [ -z "$device" ] || zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=''
     say firewall firewalld zone "$zone"
+    firewall-cmd --get-active-zones | while read -r word sources; do
+        case $word in
+        sources:)
+            for source in $sources; do
+                case $source in ipset:*) source=$(firewall-cmd --ipset="${source#ipset:}" --get-entries) ;; esac
+                say bound "$zone $source"
+            done
+            ;;
+        *:) ;;
+        *) zone=$word ;;
+        esac
+    done
 elif command -v ufw >/dev/null && ufw status 2>/dev/null | grep -q '^Status: active'; then
     say firewall ufw
 elif "$tables" -S INPUT 2>/dev/null | grep -qE -e '(-P INPUT|-j) (DROP|REJECT)'; then
@@ -126,8 +150,23 @@ def measured(printed: bytes) -> Measured:
     writes = tuple(float(found[1]) for found in map(TOOK.search, said["write"]) if found)
     kind = next((each for each in FirewallKind if each.value in said["firewall"]), None)
     zone, chains = printable(said.first("zone")), tuple(map(printable, said["chain"]))
-    firewall = Firewall(kind, zone, chains) if kind else None
+    bound = [list(map(printable, each.split())) for each in said["bound"]]
+    zones = sorted((words[0], source) for words in bound for source in words[1:])
+    members = [ip_addresses(each) for each in said["member"]]
+    known = sorted({x for each in members for x in each}) if all(members) else []
+    caller = "".join(ip_addresses(said.first("caller")))
+    firewall = Firewall(kind, zone, chains, tuple(zones), tuple(known), caller) if kind else None
     return Measured(writes, tuple(map(way, said["ping"])), firewall)
+
+
+def ip_addresses(text: str) -> list[str]:
+    """Pick the words that are IP addresses, except those of loopback."""
+    addresses = []
+    for word in text.split():
+        with suppress(ValueError):
+            if not (address := ip_address(word)).is_loopback:
+                addresses.append(str(address))
+    return addresses
 
 
 def way(text: str) -> tuple[str, float | None, float | None]:

@@ -22,11 +22,18 @@ class FirewallKind(Enum):
 
 
 class Firewall(Struct, frozen=True):
-    """One that is active on a host. `zone`: of the member's interface; empty for the default."""
+    """One that is active on a host. `zone`: of the member's interface; empty for the default.
+
+    `members` has the IP addresses of all members, or none if one is unknown. `caller` is the
+    address from which etcdpilot has logged in.
+    """
 
     kind: FirewallKind
     zone: str = ""
     chains: tuple[str, ...] = ()  # of nftables that drop or reject, such as `inet filter input`
+    source_zones: tuple[tuple[str, str], ...] = ()  # firewalld's zones, each with a bound source
+    members: tuple[str, ...] = ()
+    caller: str = ""
 
 
 class Link(Struct, frozen=True):

@@ -19,6 +19,8 @@ from etcdpilot.model.spec.managers import (
 
 SNAPSHOT = Placeholder("SNAPSHOT")
 RELOAD = Command.shell("systemctl daemon-reload")
+# A reset starts the container runtime, whose files the users of the pods must be able to read.
+UNIT_UMASK = Command.shell("umask 022")
 IN_TURN = (
     "If the cluster still has a quorum, wait until each is healthy before the next. Otherwise go on at once: "
     "none becomes ready before a quorum has new certificates."
@@ -99,6 +101,7 @@ class K3s(Embedded):
     snapshots: str = ""  # its etcd-snapshot-dir, if it has one
     binaries: str = ""  # the folder of its programs, unless that is on the usual PATH
     settings: tuple[str, ...] = field(default=(), compare=False, repr=False)  # lines about etcd
+    has_own_disk: bool = field(default=False, compare=False)  # etcd's directory is a mount point
     etcd_arg_file: str = ""  # the last file that sets `etcd-arg`, and so overrides the others
 
     page = "https://docs.k3s.io/datastore/backup-restore"
@@ -306,16 +309,47 @@ class K3s(Embedded):
             "Then on each other host, also the one that began the cluster, one at a time:",
             self._rejoin_steps("the one that was reset"),
         )
+        before, after = self._around_mount() if self.has_own_disk else (None, None)
         return Remedy(
             f"On {host}, remove `server` from {self.config_file} and {self.config_file}.d: "
             f"the reset refuses it. Export the variables of its unit, except {self.program.upper()}_URL.",
             elsewhere if snapshot == SNAPSHOT else "",
             others if self.other_flags else "",
+            before,
             "Make it the only member, and start it:",
+            UNIT_UMASK,
             reset.option("--data-dir", self.data).plus("{}", self.flags),
+            after,
             self.start,
             rejoin if has_others else None,
         )
+
+    def _around_mount(self) -> tuple[Remedy, Remedy]:
+        """Return the steps before and after a reset, which renames etcd's directory.
+
+        Each line does nothing on a host without that mount, because the hosts may differ.
+        """
+        data, disk = f"{self.database}/etcd", f"{self.database}/etcd-disk"
+        member = f"{disk}/member"
+        bind = "mount --bind {} {} && umount {}"
+        before = Remedy(
+            f"If {data} is a mount point there, the reset cannot rename it. Move the mount aside:",
+            Command.shell("mountpoint {} && mkdir -p {} &&", data, disk).plus(
+                bind, data, disk, data
+            ),
+        )
+        restored = (f"{data}/member", f"{data}/name")
+        filling = Command.shell("mountpoint {} && mv {} {} &&", disk, restored, disk).doing(
+            Act.SET_ASIDE
+        )
+        after = Remedy(
+            Command.shell("test ! -e {} || {}", member, setting_aside(member).words).doing(
+                Act.SET_ASIDE
+            ),
+            Command.shell("rm -f {}/tombstone {}/config", disk, disk),
+            filling.plus(bind, disk, data, disk),
+        )
+        return before, after
 
 
 @dataclass(frozen=True, slots=True)

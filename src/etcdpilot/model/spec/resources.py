@@ -17,6 +17,8 @@ PAUSED = f"{GROUP}/paused"  # "true": the operator only looks
 REQUEST = f"{GROUP}/request"  # such as "restore latest": the operator makes its plan
 APPROVE = f"{GROUP}/approve"  # the digest of that plan
 ACCEPT = f"{GROUP}/accept"  # names of warnings, separated by commas
+# Flux removes the fields of its resources that a manager named `kubectl…` has written.
+OWN_MANAGER = "--field-manager=etcdpilot"
 
 
 class OnDemand(Enum):
@@ -55,6 +57,8 @@ class ResourceName(Struct, frozen=True):
 
     def kubectl(self, verb: str, *words: str) -> Command:
         command = Command.shell("kubectl {} -n {} etcdcluster {}", verb, self.namespace, self.name)
+        if verb in ("annotate", "patch", "edit"):
+            command = command.plus(OWN_MANAGER)
         return command.option("--context", self.context).plus("{}", words)
 
     def in_namespace(self, *words: str) -> Command:

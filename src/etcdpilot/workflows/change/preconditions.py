@@ -63,7 +63,9 @@ async def check_preconditions(
         routed = {each.member for each in tunnels}
         direct = [member for member in new if from_here and member.name not in routed]
         links += tuple(await asyncio.gather(*(link_from_here(x, accepting) for x in direct)))
-    firewalls = await new_hosts.read_firewalls(links, hosts)
+    firewalls = await new_hosts.read_firewalls(
+        links, (*context.wanted.members, *new, *peers), hosts
+    )
     peer_ports = {each.name: open_ports.peer_port(each) for each in (*new, *peers)}
     findings = preconditions.findings(conditions, links, firewalls, peer_ports, tunnels)
     return CheckedHosts(findings, links)

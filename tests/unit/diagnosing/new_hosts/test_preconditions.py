@@ -16,6 +16,8 @@ from tests.unit.clusters import cluster
 HOST = HostConditions("etcd-0", addresses=("10.0.0.1",), listeners=("10.0.0.1", "0.0.0.0", "::1"))
 PEER_PORTS = {f"etcd-{number}": 2380 for number in range(3)}
 CLOSED = Link("etcd-0", "etcd-1", "10.0.0.2", blocked=((2380, "No route to host"),))
+BOUND = (("drop", "02:00:00:00:00:01"), ("home", "fd00::/64"), ("work", "10.0.0.0/24"))
+RICH = "'rule family=ipv4 source address=10.0.0.1 port port=2380 protocol=tcp accept'"
 
 
 def rules(host=HOST, *links):
@@ -69,6 +71,22 @@ def test_a_name_without_an_address_is_not_blamed_on_a_firewall():
         (
             Firewall(FirewallKind.FIREWALLD, "internal"),
             [f"firewall-cmd --zone internal --add-port=2380/tcp{x}" for x in ("", " --permanent")],
+        ),
+        (
+            Firewall(FirewallKind.UFW, members=("10.0.0.1",), caller="10.9.0.1"),
+            [f"ufw allow proto tcp from {x} to any port 2380" for x in ("10.0.0.1", "10.9.0.1")],
+        ),
+        (
+            Firewall(FirewallKind.IPTABLES, members=("fd00::1",)),
+            ["ip6tables -I INPUT -s fd00::1 -p tcp --dport 2380 -j ACCEPT"],
+        ),
+        (
+            Firewall(FirewallKind.NFTABLES, chains=("ip a b", "ip6 a b"), members=("10.0.0.1",)),
+            ["nft insert rule ip a b ip saddr 10.0.0.1 tcp dport 2380 accept"],
+        ),
+        (
+            Firewall(FirewallKind.FIREWALLD, "public", (), BOUND, ("10.0.0.1",)),
+            [f"firewall-cmd --zone work --add-rich-rule {RICH}{x}" for x in ("", " --permanent")],
         ),
     ],
 )
