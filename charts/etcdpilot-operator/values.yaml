@@ -17,6 +17,18 @@ resources:
   requests:
     cpu: 100m
     memory: 256Mi
+# Snapshots pass through an emptyDir. A pod that fills more than this, such as 20Gi, is evicted.
+# To reserve the room on its node, also set resources.requests.ephemeral-storage.
+workSizeLimit: ""
+
+# Further variables of the operator, as in a container. With HTTPS_PROXY, list Kubernetes' API server in NO_PROXY.
+env: []
+envFrom: []
+
+# For the Prometheus Operator. `labels` are those by which your Prometheus selects such objects.
+podMonitor: {enabled: false, labels: {}}
+# Alerts if no operator works. It outlasts `helm uninstall`, as the clusters do.
+prometheusRule: {enabled: false, labels: {}}
 
 # Timings that replace the defaults, such as {periodSeconds: 60}. {enabled: false} removes a probe.
 startupProbe: {}
@@ -29,6 +41,8 @@ commonAnnotations: {}
 # For the operator's pod only.
 podLabels: {}
 podAnnotations: {}
+# For its ServiceAccount only.
+serviceAccountAnnotations: {}
 
 priorityClassName: ""
 nodeSelector: {}

@@ -61,6 +61,16 @@ spec:
             - {name: TMPDIR, value: /work}
             # An emptyDir has the mode 0777, but nobody else is in this pod.
             - {name: ETCDPILOT_SAFE_DIRECTORIES, value: /work}
+            {{- range $variable := .Values.env | default list }}
+            {{- /* `--set` makes a number of 8080, which Kubernetes refuses here. */}}
+            {{- if and (hasKey $variable "value") (not (kindIs "string" $variable.value)) }}
+            {{- $_ := set $variable "value" (toJson $variable.value) }}
+            {{- end }}
+            - {{ toJson $variable }}
+            {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: metrics, containerPort: 8080}
           {{- range $name, $default := include "operator.probes" . | fromYaml }}
@@ -78,4 +88,5 @@ spec:
           volumeMounts:
             - {name: work, mountPath: /work}
       volumes:
-        - {name: work, emptyDir: {}}
+        - name: work
+          emptyDir: { {{- with .Values.workSizeLimit }}sizeLimit: {{ quote . }}{{ end -}} }

@@ -27,7 +27,7 @@ kind: ServiceAccount
 metadata:
   name: etcdpilot-operator
   namespace: {{ quote .Release.Namespace }}
-  {{- include "operator.metadata" (dict "values" .Values) | nindent 2 }}
+  {{- include "operator.metadata" (dict "values" .Values "annotations" .Values.serviceAccountAnnotations) | nindent 2 }}
 {{- include "operator.permissions" (dict "name" "etcdpilot-operator-election" "place" .Release.Namespace "rules" "operator.election" "root" $) }}
 {{- range include "operator.watched" . | splitList "," }}
 {{- include "operator.permissions" (dict "name" "etcdpilot-operator" "place" . "rules" "operator.rules" "root" $) }}

@@ -71,7 +71,7 @@ def killing_probe(evidence: ClusterEvidence) -> Iterator[Finding]:
             Severity.ERROR if full else Severity.WARNING,
             probe.where,
             f"The liveness probe of etcd asks {quoted(probe.path)}, which fails while the database is full.",
-            "The kubelet restarts etcd in a loop now, which makes it harder to free space."
+            "The database is full, so the kubelet will keep restarting etcd, which makes it harder to free space."
             if full
             else "The kubelet would then restart etcd in a loop.",
             f"Set the path in {probe.file} to `/health?exclude=NOSPACE&serializable=true`.",

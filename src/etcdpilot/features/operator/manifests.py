@@ -71,6 +71,18 @@ def operator_objects(
     for place in watched or ("",):
         yield from permissions(NAME, place, RULES, namespace)
     yield deployment(image, namespace, watched, pull_secrets)
+    yield metrics_service(namespace)
+
+
+def metrics_service(namespace: str) -> KubeObject:
+    """It has no address of its own, because each replica has other metrics."""
+    port = {"name": "metrics", "port": METRICS_PORT, "targetPort": "metrics"}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": metadata(NAME, namespace),
+        "spec": {"clusterIP": "None", "selector": dict(LABELS), "ports": [port]},
+    }
 
 
 def metadata(name: str, namespace: str) -> KubeObject:

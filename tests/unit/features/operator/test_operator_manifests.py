@@ -13,10 +13,12 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.features.operator.manifests import RULES
+from etcdpilot.features.operator.metrics import PREFIX
 from etcdpilot.model.spec.pods import USUAL_TOOLS
 from etcdpilot.observing.pods.pod_volumes import GNU_TOOLS
 from lab.hosts.kubernetes.helm import CHART, PROGRAM, helm, needs_helm
 from lab.support.paths import ROOT
+from tests.local.prometheus import needs_prometheus, promtool
 
 IMAGE = "example.com/etcdpilot:1"
 
@@ -146,6 +148,59 @@ def test_each_value_reaches_its_place_but_none_changes_the_selector(tmp_path):
 
 
 @needs_helm
+def test_variables_the_account_and_the_work_volume_have_values(tmp_path):
+    proxy = {"name": "HTTPS_PROXY", "valueFrom": {"secretKeyRef": {"name": "a", "key": "b"}}}
+    values = {
+        "env": [proxy, {"name": "PORT", "value": 8080}, {"name": "TEXT", "value": 'a: "b"'}],
+        "envFrom": [{"configMapRef": {"name": "proxy"}}],
+        "serviceAccountAnnotations": {"team": "db"},
+        "workSizeLimit": "20Gi",
+    }
+    objects = rendered_with(values, tmp_path)
+    pod = objects[DEPLOYMENT]["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    assert container["env"][-3:] == [proxy, {"name": "PORT", "value": "8080"}, values["env"][2]]
+    assert container["envFrom"] == values["envFrom"]
+    assert pod["volumes"] == [{"name": "work", "emptyDir": {"sizeLimit": "20Gi"}}]
+    annotated = [
+        x["kind"] for x in objects.values() if "team" in x["metadata"].get("annotations", ())
+    ]
+    assert annotated == ["ServiceAccount"]
+
+
+@needs_helm
+@needs_prometheus
+def test_the_alert_fires_if_no_operator_leads_and_outlasts_the_chart(tmp_path):
+    wanted = {"enabled": True, "labels": {"release": "prometheus"}}
+    objects = rendered_with({"podMonitor": wanted, "prometheusRule": wanted}, tmp_path)
+    monitor, rule = (objects[kind, *DEPLOYMENT[1:]] for kind in ("PodMonitor", "PrometheusRule"))
+    assert monitor["spec"]["selector"] == objects[DEPLOYMENT]["spec"]["selector"]
+    assert all(each["metadata"]["labels"]["release"] == "prometheus" for each in (monitor, rule))
+    assert rule["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}
+
+    leads = {  # a takeover after 10 minutes, only a follower from 30, and nothing from 60
+        'namespace="ops",pod="a"': "1x10 stale",
+        'namespace="ops",pod="b"': "0x11 1x17 0x30 stale",
+        'namespace="other",pod="c"': "1x90",
+    }
+    firing = 'count(ALERTS{alertstate="firing"}) or vector(0)'
+    case = {
+        "interval": "1m",
+        "input_series": [
+            {"series": f"{PREFIX}leader{{{labels}}}", "values": values}
+            for labels, values in leads.items()
+        ],
+        "promql_expr_test": [
+            {"expr": firing, "eval_time": f"{minute}m", "exp_samples": [{"value": count}]}
+            for minute, count in ((25, 0), (35, 0), (45, 1), (80, 1))
+        ],
+    }
+    (tmp_path / "rules.yml").write_text(json.dumps(rule["spec"]))
+    (tmp_path / "test.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "tests": [case]}))
+    promtool("test", "rules", "test.yml", folder=tmp_path)
+
+
+@needs_helm
 @pytest.mark.parametrize(
     "values",
     [
@@ -171,7 +226,11 @@ def test_the_values_of_the_first_chart_give_the_same_objects(tmp_path):
 
 @needs_helm
 @pytest.mark.parametrize(
-    "value", ["replicas=two", "tolerations=3", "watch={Team}", "livenessProbe.period=3"]
+    "value",
+    [
+        *("replicas=two", "tolerations=3", "watch={Team}", "livenessProbe.period=3"),
+        *("env.A=b", "workSizeLimit=20GB", "podMonitor.enable=true"),
+    ],
 )
 def test_a_wrong_value_is_refused_by_its_name(value):
     refused = helm("template", f"--set=image={IMAGE},{value}")
