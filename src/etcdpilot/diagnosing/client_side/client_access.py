@@ -6,6 +6,7 @@ from copy import replace
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.wording.firewall_advice import opening
 from etcdpilot.diagnosing.wording.option_edits import installed_as, with_places
+from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import (
     BAD_CONTAINER_SETTING,
@@ -14,6 +15,7 @@ from etcdpilot.model.code_names import (
     LINT_PREFIX,
     PEERS_BLOCKED,
 )
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
@@ -37,8 +39,13 @@ def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[F
     return [*found, *blocked_client_ports(evidence.client_ports), *dead_ends]
 
 
-def blocked_peer_ports(ports: Iterable[PortAccess]) -> Iterator[Finding]:
+def blocked_peer_ports(ports: Iterable[PortAccess], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """The advice admits only the members, if their list is known and has only IP addresses."""
+    entries = [each.entry for each in evidence.members if each.entry]
+    hosts = tuple(sorted({url.host for each in entries for url in urls_in(*each.peer_urls)}))
     for port in (each for each in ports if each.reach is PortReach.BLOCKED):
+        if port.firewall and all(map(is_address, hosts)):
+            port = replace(port, firewall=replace(port.firewall, members=hosts))
         finding = blocked(port, "peer", "Members must reach each other.")
         yield replace(finding, isolates=(port.member,))
 
@@ -59,7 +66,9 @@ def blocked(port: PortAccess, side: str, why: str) -> Finding:
 def opening_of(port: PortAccess) -> Remedy:
     rules = Command.shell("nft list ruleset || iptables-save")
     host = f"the host of {port.member}"
-    return Remedy(opening([port.url.port], host, port.firewall), "To list its rules:", rules)
+    # Only the firewall of a blocked peer port comes with `members`.
+    opened = opening([port.url.port], host, port.firewall, peer_port=port.url.port)
+    return Remedy(opened, "To list its rules:", rules)
 
 
 def dead_address(port: PortAccess, evidence: ClusterEvidence) -> Finding:

@@ -13,9 +13,7 @@ from etcdpilot.model.sentences import listed
 SAVED_BY_HAND = (FirewallKind.NFTABLES, FirewallKind.IPTABLES, FirewallKind.IP6TABLES)
 
 
-def opening(
-    ports: Sequence[int], hosts: str, firewall: Firewall | None, peer_port: int | None = None
-) -> Remedy:
+def opening(ports: Sequence[int], hosts: str, firewall: Firewall | None, peer_port: int) -> Remedy:
     """Say how to open these ports. `hosts` is a phrase such as "the host of etcd-1".
 
     The peer port is opened only for the members and etcdpilot, if their addresses are known.
@@ -105,4 +103,4 @@ def outside_zones(known: Sequence[str], firewall: Firewall) -> str:
     """Return the end of a sentence that names the zones in which a port stays closed."""
     opened = {firewall.zone, *(zone_of(each, firewall) for each in known)}
     others = sorted({zone for zone, _ in firewall.source_zones} - opened)
-    return f", except those that are bound to {listed(others)}" if others else ""
+    return f", except those that are bound to {listed(tuple(others))}" if others else ""

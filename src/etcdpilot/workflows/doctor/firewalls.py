@@ -78,7 +78,7 @@ async def peer_ports(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     is_due = has_failure or look.is_deep or look.is_for_repair
     if not (is_due or await may_have_closed_peer_ports([x for x in installed if x.machine.login])):
         return evidence
-    blocked = blocked_peer_ports(await try_peer_ports(installed))
+    blocked = blocked_peer_ports(await try_peer_ports(installed), evidence)
     return replace(evidence, findings=(*blocked, *evidence.findings))
 
 

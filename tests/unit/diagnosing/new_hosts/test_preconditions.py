@@ -1,17 +1,22 @@
 """What keeps `apply` from installing a new member, and what is only a warning."""
 
+import re
 import subprocess
 from copy import replace
 
 import pytest
 
+from etcdpilot.diagnosing.client_side.client_access import blocked_peer_ports
 from etcdpilot.diagnosing.new_hosts.preconditions import findings
 from etcdpilot.hosts.scripts.script_output import complete_answers
 from etcdpilot.hosts.setup.conditions import CONDITIONS
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.reports.host_checks import HERE, Firewall, FirewallKind, HostConditions, Link
+from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.observing.probes.open_ports import probed
 from tests.unit.clusters import cluster
+from tests.unit.doctor_evidence import cluster_evidence
 
 HOST = HostConditions("etcd-0", addresses=("10.0.0.1",), listeners=("10.0.0.1", "0.0.0.0", "::1"))
 PEER_PORTS = {f"etcd-{number}": 2380 for number in range(3)}
@@ -131,3 +136,11 @@ def test_the_script_finds_the_directories_that_a_new_user_cannot_enter(tmp_path)
     said = complete_answers(done.stdout)
     assert str(closed) in said["closed"] and str(inner) not in said["closed"]
     assert not said["user"] and not said["unresolved"] and not said["room"]
+
+
+def test_a_blocked_peer_port_of_a_running_member_is_opened_for_the_member_list():
+    (url,) = urls_in("https://10.0.0.1:2380")
+    port = PortAccess("m1", url, PortReach.BLOCKED, ("m2",), firewall=Firewall(FirewallKind.UFW))
+    (finding,) = blocked_peer_ports([port], cluster_evidence())
+    admitted = re.findall(r"from (\S+) to any port 2380", str(finding.remedy))
+    assert admitted == ["10.0.0.11", "10.0.0.12", "10.0.0.13"]
