@@ -63,6 +63,7 @@ from etcdpilot.model.code_names import (
 )
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
@@ -86,7 +87,7 @@ def rules_for(evidence: ClusterEvidence) -> list[Rule]:
         return [
             *returned.RULES,
             *identity.RULES,
-            *backups.RULES,
+            *(backups.RULES if evidence.depth >= Depth.GLANCE else ()),
             *data.RULES,
             *membership.RULES,
             *(peer_calls.RULES if has_failed_call else ()),

@@ -29,6 +29,8 @@ async def test_while_a_member_hangs_status_and_doctor_give_the_same_remedy(folde
             lambda x: is_it(next(iter(x["findings"]), None), follower),
         )
         assert by_status["worst"]["remedy"] == by_doctor["findings"][0]["remedy"]
+        if not selection:
+            assert by_status["next_step"]["remedy"].endswith("etcdpilot repair")
 
 
 def is_it(finding, member):

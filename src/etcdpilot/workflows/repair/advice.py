@@ -14,6 +14,7 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, SpecErro
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import (
     REPAIR,
+    USE_REPAIR,
     ManualTask,
     NextStep,
     Repair,
@@ -148,9 +149,12 @@ async def advised_status(
     if status.diagnosis is not None:
         diagnosis = await with_next_step(cluster, context, status.diagnosis)
         return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
-    if status.worst is not None and status.is_bad:  # no host was asked, so nothing can be planned
-        return replace(status, next_step=ManualTask(status.worst, Remedy(status.worst.remedy)))
-    return status
+    if status.worst is None or not status.is_bad:
+        return status
+    # A minority hangs. No host was asked, so `repair` has to choose the move itself.
+    is_repairable = cluster.owns_configuration and status.worst.facts.ailment is not None
+    remedy = Remedy(USE_REPAIR if is_repairable else status.worst.remedy)
+    return replace(status, next_step=ManualTask(status.worst, remedy))
 
 
 async def step_after(
