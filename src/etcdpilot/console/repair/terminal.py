@@ -76,7 +76,7 @@ class RepairTerminal:
                 self.typed = selection()
             elif self.dry_run and self.typed:
                 select(self.typed)
-            yield cluster
+            yield cluster.as_found_now()
 
     @property
     def selected_by(self) -> str:

@@ -111,7 +111,7 @@ class PageRepair(RepairTerminal):
         if not cluster.owns_configuration:
             user, password = cluster.login()
             self.run.adoption = replace(self.run.adoption, user=user or "", password=password)
-        yield cluster
+        yield cluster.as_found_now()
 
     @property
     def selected_by(self) -> str:

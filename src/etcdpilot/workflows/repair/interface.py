@@ -79,7 +79,7 @@ class RepairUser(Protocol):
     """Is the terminal or the dashboard to `repair`: it prints and asks, and decides nothing."""
 
     def select(self, file: str | None) -> AbstractContextManager[Cluster]:
-        """Open the cluster that the user has selected, again for each round.
+        """Find the cluster that the user has selected, again for each round (`as_found_now`).
 
         After an adoption, `file` is the cluster file that it wrote.
         """

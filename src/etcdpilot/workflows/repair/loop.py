@@ -136,7 +136,6 @@ class RepairLoop:
         A member that is still starting is not taken for failed.
         """
         run, is_settled = self.run, self.is_settled
-        cluster = cluster.as_found_now()
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
         self.note_result(platform, is_last=step is None)
@@ -427,7 +426,7 @@ class RepairLoop:
         if not (isinstance(error, HostFailed) or "not_started" in error.facts):
             return False
         with self.run.user.select(self.run.report.cluster_file) as cluster:
-            now, _ = asyncio.run(self.look(cluster.as_found_now()))
+            now, _ = asyncio.run(self.look(cluster))
         return now.picture != before.picture  # another fault has come, and needs its own move
 
     def ask_late(self, refusal: Refused, repair: Repair, platform: RepairPlatform) -> None:
