@@ -46,6 +46,11 @@ def test_random_sequences_lose_nothing_and_the_advice_heals_the_cluster(site, dr
         assert run.ending != FAILED, story(seed, sequence, run)
 
 
+def test_a_member_without_data_rejoins_as_the_model_of_repairs_says(site):
+    run = healed(site, Action("wipe"), Action(BOTH_LOOKS), Action("repair"))
+    assert run.counts["repair", "exit 0"] == 1 and len(site.world.promises.clusters) == 1
+
+
 def test_a_rebuild_keeps_each_key_of_the_survivor(site):
     faults = (Action("write"), Action("wipe", 0), Action("damage", 1), Action("damage", 2))
     run = healed(site, *faults, Action(BOTH_LOOKS), Action(REBUILD))

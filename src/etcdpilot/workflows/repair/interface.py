@@ -132,6 +132,10 @@ class Attempts:
     may_forget_last: bool = False
     has_forgotten_cure: bool = False
 
+    def so_far(self) -> Attempts:
+        """Return a copy that later attempts do not change."""
+        return Attempts(list(self.made), list(self.beside_quorum), set(self.spoiled))
+
     def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
         """Record that a repair was tried in the platform's present state.
 

@@ -114,6 +114,7 @@ class ForeignMembers:
         if not diagnosis.members:  # after a glance
             diagnosis = replace(diagnosis, members=member_views(diagnosis.evidence))
         self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
+        self.before_diagnosis = attempts.so_far()  # a later attempt must not change the picture
         config, evidence = cluster.config, diagnosis.evidence
         self.members = diagnosis.members
         notable = (
@@ -141,7 +142,7 @@ class ForeignMembers:
     @property
     def picture(self) -> Picture:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
-        return classify(self.diagnosis, self.attempts, self.wishes, self.facts)
+        return classify(self.diagnosis, self.before_diagnosis, self.wishes, self.facts)
 
     def go_back(self) -> None:
         """Count all present data as given up, so that the next move rebuilds from a kept copy."""
