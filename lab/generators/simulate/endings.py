@@ -65,6 +65,12 @@ def has_data_left(user):
     return any(any(each.data.values()) for each in user.world.machines.values() if each.is_on)
 
 
+def has_members_data(user):
+    """Tell whether a host that can be reached has writes in the data directory of its member."""
+    copies = user.world.ledger.within_reach()
+    return any(each.store.writes and not each.is_set_aside for each in copies)
+
+
 def asks_for_key(user, problem):
     """Tell whether a lost site is to be restored, for which the advice needs the recovery key."""
     words = next((each["argv"] for each in problem["commands"] if each["argv"]), ())
@@ -113,6 +119,15 @@ QUESTIONS = (
         "nothing-left",
         "No host has data, and the backups were lost with the state directory. Is there a copy?",
         lambda user, _: "state lost" in user.notes and not has_data_left(user),
+    ),
+    Ending(
+        "no-data-and-no-backup",
+        "No member has data, and without a cluster file no store is known. Is there a backup?",
+        lambda user, end: (
+            user.site.variant.is_over_ssh
+            and reported(end, "REF-042")
+            and not (has_members_data(user) or user.site.last_backup)
+        ),
     ),
     Ending(
         "key-of-lost-site",

@@ -8,6 +8,7 @@ from lab.generators.simulate.documents import code_of, facts_of
 from lab.generators.simulate.editing import restore_signer
 from lab.generators.simulate.endings import (
     asks_for_key,
+    has_members_data,
     has_outside_ca,
     is_everything_lost,
     lost_hosts,
@@ -77,6 +78,8 @@ def is_task_for_person(user, result):
         return has_doubtful_state(user)
     if first[0] == "destroy" or cause == "TOOL-004":  # Shall there be a cluster at all?
         return has_run(user, "destroy") or "state lost" in user.notes
+    if code_of(result.error) == "REF-042" and user.site.variant.is_over_ssh:  # Name a backup.
+        return not has_members_data(user)
     if cause == "CLU-002" and user.site.variant.is_over_ssh:  # Which hosts replace the lost ones?
         return not any(faults(user)) and len(user.world.leader.store.members) < len(user.members)
     if user.site.variant.is_only_api:  # Start a member, or give access to its host.

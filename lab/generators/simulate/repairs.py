@@ -7,6 +7,7 @@ from lab.generators.simulate.health import faults
 from lab.generators.simulate.questions import is_question, is_task_for_person
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.user import Failure, Harm
+from lab.generators.simulate.variants import ONE_HOST
 
 MOST_ANSWERS = 6
 
@@ -59,6 +60,8 @@ def with_member(user, words, pick=0):
 def judge(user, result):
     """It must end healthy, or at what only a person knows or can do."""
     for move in (x for each in result.documents.results for x in each.get("moves", ())):
+        if move["cure"] == "start" and user.site.variant.selection == ONE_HOST:
+            continue  # the model also starts the members whose hosts were not named
         if why := deviation(move):
             raise Failure(f"`repair` deviates from its model: {why}.")
     if result.code == 0:

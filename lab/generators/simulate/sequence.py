@@ -7,6 +7,7 @@ from contextlib import nullcontext
 from copy import replace
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import pairwise
 
 from lab.generators.simulate import actions, advice, fatal_changes, regrets, second_machine
 from lab.generators.simulate.adopting import adopt_broken
@@ -186,6 +187,9 @@ def filled_in(user, words):
             return filled_in(user, (*words, "--yes"))
         case ("repair", *rest) if "NAME" in rest:
             return with_member(user, words)
+        case ("repair", *rest) if "FILE" in rest and user.site.variant.is_over_ssh:
+            backup = {("--backup", "FILE"): user.site.last_backup or "FILE"}
+            return tuple(backup.get(pair, pair[1]) for pair in pairwise(("", *words)))
         case ("restore", "FILE", *rest):
             return ("restore", "latest", *rest)
         case ("state", "take-over", *_) if needs_recovery_key(user):

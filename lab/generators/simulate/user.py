@@ -259,7 +259,10 @@ class User:
                 lines = file.read().splitlines()
             self.transcript += lines[-12:]
             raise Failure(f"`{name}` ends with a traceback: {lines[-1]}")
-        if "BAK-016" in result.text and not (self.images or "put-back" in self.notes):
+        has_older_data = (
+            self.images or "put-back" in self.notes or self.world.promises.has_begun_empty
+        )
+        if "BAK-016" in result.text and not has_older_data:
             raise Failure(f"`{name}` reports lost writes, but no member has got older data")
         if self.site.variant.in_pods and (found := OF_HOSTS.search(result.text)):
             raise Failure(f"`{name}` speaks of `{found[0]}` to the user of a cluster in pods")

@@ -11,6 +11,7 @@ class Promises:
         self.salvageable = 0  # the writes that the survivors had when a recovery began
         self.old_data = {}  # by machine, also of lost ones, unless they return after the last look
         self.is_destroyed = False  # the next cluster may be empty
+        self.has_begun_empty = False
         self.may_return = False  # the user has chosen the history of an older cluster
         self.may_stop = False  # the running command has announced an outage
         self.may_prune = False  # it was told to delete kept copies
@@ -36,6 +37,11 @@ class Promises:
         for data in (data for each in machines for data in each.data.values() if data):
             stored |= data.store.writes
         self.acknowledged &= stored
+
+    def begin_empty(self):
+        """Units without a guard have founded their cluster again, by no command's doing."""
+        self.has_begun_empty |= bool(self.writes)
+        self.acknowledged = 0
 
     def begin_recovery(self, old_data):
         self.salvageable, self.old_data = 0, old_data

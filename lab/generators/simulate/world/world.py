@@ -117,7 +117,7 @@ class World:
         self.leaders = raft.elect(self.processes)
         for leader in self.leaders:
             if leader.machine.is_foreign and not (leader.store.writes or self.ledger.is_running):
-                self.promises.acknowledged = 0  # units without a guard have begun again, empty
+                self.promises.begin_empty()
             self.promises.check_leader(leader)
         self.ledger.see_change()
         if self.promises.may_return and self.leaders and not self.leader:
