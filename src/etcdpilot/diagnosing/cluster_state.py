@@ -68,6 +68,11 @@ def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
     return standings(signs, is_indirect=bool(evidence.entrances))[member.name]
 
 
+def working_names(evidence: ClusterEvidence) -> set[str]:
+    """Name the members that are known to take part in the cluster."""
+    return {member.name for member in evidence.members if standing(member, evidence).works}
+
+
 def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
     """Return the member's signs, corrected by whether its host or its pod shows a process.
 
@@ -97,9 +102,7 @@ def signs_of_silence(member: MemberEvidence, evidence: ClusterEvidence) -> Signs
     if signs.client_port is not Port.HANGS or signs.never_started or not signs.is_voter:
         return signs
     voters = [member for member in evidence.members if member.is_voter]
-    has_had_leader = (
-        examination and isinstance(examination.log, Known) and examination.log.value.is_serving
-    )
+    has_had_leader = examination is not None and examination.log_report.is_serving
     if examination and examination.location.log.unit and evidence.manager.owns_members:
         has_had_leader = False  # the journal of k3s has the lines of a temporary etcd too
     has_witness = signs.is_connected is not None or metrics_of(evidence)
@@ -145,17 +148,12 @@ def is_restarting(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
         or not examination.runs
     ):
         return False
-    log = examination.log.value if isinstance(examination.log, Known) else None
-    if (
-        examination.resume
-        or examination.restarts
-        or (log and log.crash)
-        or not member.signs.is_voter
-    ):
+    log = examination.log_report
+    if examination.resume or examination.restarts or log.crash or not member.signs.is_voter:
         return False
     if examination.unit.properties.get("ActiveState") == "deactivating":
         return True
-    could_not_listen = member.signs.client_port.is_closed or (log and log.is_serving)
+    could_not_listen = member.signs.client_port.is_closed or log.is_serving
     ready_at = (examination.started or 0) + (STARTING_SECONDS if could_not_listen else 0)
     return ready_at > evidence.asked_at.timestamp()
 

@@ -18,7 +18,6 @@ from etcdpilot.model.code_names import (
     NEXT_START_LOSES_DATA,
 )
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.judged_advice import AdvisedCluster, judged_advice
 from etcdpilot.model.state.membership import Membership
@@ -100,7 +99,6 @@ def fragile(evidence: ClusterEvidence) -> Iterator[str]:
     """Containers are left to `unkept_data`, which also knows when they have nothing to lose."""
     yield from (each.name for each in failed_members(evidence) if each.must_keep_running)
     working = {each.name for each in evidence.members if each.signs.reads}
-    for host in evidence.hosts:
-        is_deleted = isinstance(host.observed, Known) and host.observed.value.runs_on_deleted_data
-        if is_deleted and host.name in working:
-            yield host.name
+    for name, host in evidence.reached_hosts.items():
+        if host.runs_on_deleted_data and name in working:
+            yield name

@@ -62,7 +62,6 @@ from etcdpilot.model.code_names import (
     WRONG_PEER_SCHEME,
 )
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -176,7 +175,7 @@ def with_causes_on_hosts(findings: list[Finding], evidence: ClusterEvidence) -> 
         from etcdpilot.diagnosing.managers.memory_kills import with_memory_kills
 
         findings = with_memory_kills(findings, evidence)
-    hosts = (host.observed.value for host in evidence.hosts if isinstance(host.observed, Known))
+    hosts = evidence.reached_hosts.values()
     if any(host.node for host in hosts) or isinstance(evidence.manager, Kubeadm):
         from etcdpilot.diagnosing.managers.kubeadm_nodes import with_node_faults
 

@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, members_of, statuses_of
-from etcdpilot.diagnosing.members.hosts import observed_hosts
 from etcdpilot.diagnosing.members.membership import is_local
 from etcdpilot.diagnosing.members.options import options_of
 from etcdpilot.diagnosing.wording.option_edits import with_places
@@ -72,7 +71,7 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
     by_options = (
         name
         for name, options in options_of(evidence).items()
-        if name in observed_hosts(evidence)
+        if name in evidence.reached_hosts
         and options.get("advertise-client-urls", "").startswith("https:")
         and not is_on(options, "client-cert-auth")
         and not options.get("trusted-ca-file")

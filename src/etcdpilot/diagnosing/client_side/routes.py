@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.diagnosing.causes import OUTAGES
 from etcdpilot.model.code_names import MEMBER_DOWN, NO_ROUTE, UNREACHABLE_FROM_HERE
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.routes import OPEN_A_ROUTE, NeededTunnel, describe_tunnels
 from etcdpilot.model.sentences import listed
@@ -30,9 +29,7 @@ def with_missing_routes(found: list[Finding], evidence: ClusterEvidence) -> list
     if not causes:
         return found
     unasked = {each.member for each in evidence.tunnels if each.is_refused}
-    running = {
-        x.name for x in evidence.hosts if isinstance(x.observed, Known) and x.observed.value.runs
-    }
+    running = {name for name, host in evidence.reached_hosts.items() if host.runs}
     found = [x for x in found if x.rule not in OF_SILENCE or x.where not in unasked & running]
     if all(each.name in unasked & running for each in evidence.members):
         found = [each for each in found if each.rule not in OUTAGES]

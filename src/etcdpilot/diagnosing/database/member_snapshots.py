@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
-from etcdpilot.diagnosing.members.hosts import observed_hosts
 from etcdpilot.diagnosing.thresholds import OLDEST_BACKUP
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import (
@@ -107,7 +106,7 @@ def failed_snapshots(evidence: ClusterEvidence) -> Iterator[Finding]:
     For systemd a skipped run has failed too. So it is an error only if the host says otherwise.
     """
     folders = {each.member: each for each in folders_of(evidence)}
-    units = {name: x.failed_backup for name, x in observed_hosts(evidence).items()}
+    units = {name: x.failed_backup for name, x in evidence.reached_hosts.items()}
     if not evidence.managed and quorum_of(evidence).holds:
         units = {name: x.unit for name, x in folders.items() if has_ended(x, RunOutcome.FAILED)}
     for name, unit in units.items():

@@ -21,7 +21,6 @@ from etcdpilot.diagnosing.faults.start_faults import (
     entries_of,
     failed_members,
     is_unfounded,
-    member_for,
 )
 from etcdpilot.diagnosing.faults.unit_edits import (
     suspects,
@@ -210,7 +209,7 @@ def saving(member: MemberView, evidence: ClusterEvidence) -> Advice:
     if not member.examination.open_database:
         return "First save the keys that it has now: " + Command("backup save {}", file)
     fetched = ", after you have fetched it to this machine:" if member.location.host else ":"
-    if can_send_snapshot(member, evidence):
+    if can_send_snapshot(member):
         then = Remedy(
             "Then save the keys that it has now:",
             Command("backup save {}", file),
@@ -222,8 +221,8 @@ def saving(member: MemberView, evidence: ClusterEvidence) -> Advice:
     return Remedy(DEADLINE, copying_database(member), then, convert)
 
 
-def can_send_snapshot(member: MemberView, evidence: ClusterEvidence) -> bool:
-    asked = member_for(member.location, evidence)
+def can_send_snapshot(member: MemberView) -> bool:
+    asked = member.answers
     if asked is None or not isinstance(asked.status, Known):
         return False
     try:
@@ -238,7 +237,7 @@ def with_new_files(member: MemberView, evidence: ClusterEvidence) -> Remedy:
     It can rejoin only if whichever member leads can send it a snapshot.
     """
     others = [each for each in on_deleted_files(evidence) if each.name != member.name]
-    can_send = all(can_send_snapshot(each, evidence) for each in others)
+    can_send = all(can_send_snapshot(each) for each in others)
     can_rejoin = can_send and quorum_of(evidence).tolerance > 0
     file = backup_name(member, evidence)
     if evidence.managed and can_rejoin:

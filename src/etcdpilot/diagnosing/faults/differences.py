@@ -3,10 +3,9 @@
 import re
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.diagnosing.cluster_state import standing, statuses_of
+from etcdpilot.diagnosing.cluster_state import statuses_of, working_names
 from etcdpilot.diagnosing.faults.start_faults import running_name
 from etcdpilot.libs.systemd_files import unit_settings
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.redaction import HIDDEN, is_public, redacted
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_blocks import UnlikeSetting
@@ -24,7 +23,7 @@ def differences_of_member(
     seen: StartEvidence, own: InstalledMember | None, evidence: ClusterEvidence
 ) -> tuple[UnlikeSetting, ...]:
     """Compare its release, options and unit. With a cluster file, the others run as that says."""
-    working = {each.name for each in evidence.members if standing(each, evidence).works}
+    working = working_names(evidence)
     differences = list(other_release(seen, evidence))
     for name, variable, present, _ in evidence.desired.drift if evidence.desired else ():
         if name == seen.location.name and working - {name}:
@@ -39,7 +38,7 @@ def differences_of_member(
 
 def other_release(seen: StartEvidence, evidence: ClusterEvidence) -> Iterator[UnlikeSetting]:
     """Yield the release in its log, if the members that answer all have another."""
-    own = seen.log.value.version if isinstance(seen.log, Known) else ""
+    own = seen.log_report.version
     statuses = statuses_of(evidence)
     others = {each.version for name, each in statuses.items() if name != seen.location.name}
     if own and len(others) == 1 and own not in others:

@@ -31,11 +31,12 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
-from etcdpilot.model.reports.member_view import NOT_READ, HostAccess, MemberView
+from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.starts import (
     DAMAGES,
     LATER,
     Crash,
+    DataReport,
     MemberLocation,
     Probe,
     StartEvidence,
@@ -137,8 +138,7 @@ def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> Memb
     It also notes whether the others have a quorum. The faults are not filled in yet.
     """
     location = examination.location
-    own_id = examination.data.value.member_id if isinstance(examination.data, Known) else ""
-    member = member_for(location, evidence, own_id)
+    member = member_for(location, evidence, examination.data_report.member_id)
     name = member.name if member and member.entry and member.entry.name else location.name
     view = view_of(name, member, installed_as(location, evidence), evidence)
     if examination.runs is False and view.standing.runs_in_vain:
@@ -507,7 +507,9 @@ def stored_entry(member: MemberView, evidence: ClusterEvidence) -> MemberEntry |
     if entries_of(evidence):
         return member.entry
     read = (each.data.value for each in evidence.starts if isinstance(each.data, Known))
-    newest = max((x for x in read if not x.has_no_write), key=lambda x: x.logged, default=NOT_READ)
+    newest = max(
+        (x for x in read if not x.has_no_write), key=lambda x: x.logged, default=DataReport()
+    )
     return next((each for each in newest.stored if each.is_at(member.location.peer_urls)), None)
 
 

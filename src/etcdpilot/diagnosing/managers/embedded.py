@@ -75,7 +75,7 @@ def failing_servers(evidence: ClusterEvidence) -> Iterator[Finding]:
     `etcd-arg` to a temporary etcd too, which then finds the ports of the pod taken."""
     for seen in evidence.servers:
         location, is_down = seen.location, seen.unit.properties.get("ActiveState") in RESTARTING
-        crash = seen.log.value.crash if isinstance(seen.log, Known) else None
+        crash = seen.log_report.crash
         if not (crash and is_down and seen.unit.restarts >= MANY_RESTARTS):
             continue
         remedy = Remedy("Leave etcd and its data as they are. Read its log:", location.log.command)

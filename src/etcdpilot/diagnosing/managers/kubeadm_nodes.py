@@ -8,7 +8,6 @@ from etcdpilot.diagnosing.managers.moved_nodes import new_address
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.code_names import PARKED_CONTROL_PLANE, SECOND_MANIFEST
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.kubeadm import READS_ALL, choosing_manifest, moving_out
@@ -54,12 +53,11 @@ def second_manifests(evidence: ClusterEvidence) -> Iterator[Finding]:
             yield competing_manifests(member, member.manager.manifests)
         elif isinstance(member.manager, Kubeadm) and member.manager.manifests:
             yield from renamed_manifest(member, member.manager.manifests[0])
-    for host in evidence.hosts:
-        node = host.observed.value.node if isinstance(host.observed, Known) else None
-        if node and node.copies:
+    for name, host in evidence.reached_hosts.items():
+        if (node := host.node) and node.copies:
             what = clean(f"The kubelet also reads {listed(node.copies)}.")
-            remedy = choosing_manifest(host.name, node.copies)
-            yield Finding.warning(SECOND_MANIFEST, host.name, what, READS_ALL, remedy)
+            remedy = choosing_manifest(name, node.copies)
+            yield Finding.warning(SECOND_MANIFEST, name, what, READS_ALL, remedy)
 
 
 def competing_manifests(member: InstalledMember, manifests: tuple[EtcdManifest, ...]) -> Finding:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from etcdpilot.diagnosing.causes import with_cause
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import working_names
 from etcdpilot.diagnosing.thresholds import GIB, MIB
 from etcdpilot.diagnosing.wording.option_edits import file_edits
 from etcdpilot.diagnosing.wording.restart_steps import with_edits
@@ -34,7 +34,7 @@ def with_memory_kills(found: list[Finding], evidence: ClusterEvidence) -> list[F
     killed = list(killed_members(evidence))
     is_repeated = sum(kills.count for _, _, kills in killed if kills.seconds_ago < LATELY) > 1
     for member, engine, kills in reversed(killed):
-        works = any(x.name == member.name and standing(x, evidence).works for x in evidence.members)
+        works = member.name in working_names(evidence)
         is_cause = kills.is_last_exit and (is_repeated or not (works or engine.is_up))
         own = Finding(
             MEMBER_CRASHES,

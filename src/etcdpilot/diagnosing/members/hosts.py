@@ -10,9 +10,8 @@ from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, o
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown, known_values
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.units import size
 from etcdpilot.rendering.process_options import NOT_OPTIONS, PREFIX
 
@@ -22,18 +21,13 @@ UNFIT = dict.fromkeys(("tmpfs", "ramfs"), MEMORY)
 UNFIT |= dict.fromkeys(("nfs", "nfs4", "cifs", "smb2"), NETWORK)
 
 
-def observed_hosts(evidence: ClusterEvidence) -> dict[str, HostObservation]:
-    """Return the observation of each host that was reached, by the name of its member."""
-    return known_values((host.name, host.observed) for host in evidence.hosts)
-
-
 def full_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report each member whose data disk is nearly full.
 
     A member needs room for its log, and for a second copy of its database while it is defragmented
     or copied.
     """
-    room = {name: host.machine.free_bytes for name, host in observed_hosts(evidence).items()}
+    room = {name: host.machine.free_bytes for name, host in evidence.reached_hosts.items()}
     for name, free in (room | dict(evidence.room)).items():
         status = statuses_of(evidence).get(name)
         needed = DISK_RESERVE + (status.db_size if status else 0)
@@ -59,7 +53,7 @@ def short_of_space(evidence: ClusterEvidence) -> set[str]:
 
 def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report each member whose data is in memory or on a network file system."""
-    for name, host in observed_hosts(evidence).items():
+    for name, host in evidence.reached_hosts.items():
         risk = UNFIT.get(host.machine.filesystem)
         if risk is None:
             continue
@@ -79,7 +73,7 @@ def shared_kernel(evidence: ClusterEvidence) -> Iterator[Finding]:
 
     Containers of one machine look like machines of their own, but share its kernel.
     """
-    boots = ((name, host.machine.boot) for name, host in observed_hosts(evidence).items())
+    boots = ((name, host.machine.boot) for name, host in evidence.reached_hosts.items())
     return shared_places(evidence, boots, "machine", "{members} run in containers of one machine.")
 
 
@@ -109,7 +103,7 @@ def crash_loops(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn of each member whose service runs, but would not start after a reboot."""
-    for name, host in observed_hosts(evidence).items():
+    for name, host in evidence.reached_hosts.items():
         if host.service.fragment and host.service.active == "active" and not host.service.enabled:
             yield Finding.warning(
                 "HOST-004",
@@ -123,7 +117,7 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
 def unused_package(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn of a package that looks safe to purge, because the member runs another etcd."""
     scripts = [f"/var/lib/dpkg/info/etcd-server.{each}" for each in ("prerm", "postrm")]
-    for name, host in observed_hosts(evidence).items():
+    for name, host in evidence.reached_hosts.items():
         if host.purge_deletes_data and (host.installed or host.node is not None):
             yield Finding.warning(
                 "HOST-015",
@@ -143,7 +137,7 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
 
     etcd only logs a warning for an environment variable that it does not know.
     """
-    for name, host in observed_hosts(evidence).items():
+    for name, host in evidence.reached_hosts.items():
         status = statuses_of(evidence).get(name)
         if host.process is None or status is None:
             continue
@@ -178,7 +172,7 @@ def without_variable(member: str, meant: str, evidence: ClusterEvidence) -> Fix:
 
 def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn of each host whose etcd binary could not be recognised as a release."""
-    for name, host in observed_hosts(evidence).items():
+    for name, host in evidence.reached_hosts.items():
         if isinstance(host.binary, Unknown):
             yield Finding.warning(
                 "HOST-011",

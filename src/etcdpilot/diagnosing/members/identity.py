@@ -157,7 +157,7 @@ def shows_no_leader(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
     signs, seen = member.signs, examination_of(member, evidence)
     if signs.answer is not None:
         return not signs.answer.leader
-    is_logged = seen is not None and isinstance(seen.log, Known) and seen.log.value.awaits_quorum
+    is_logged = seen is not None and seen.log_report.awaits_quorum
     has_room = member.connections is not None and not member.has_too_many_connections
     return signs.has_leader is False or signs.never_started or is_logged or has_room
 

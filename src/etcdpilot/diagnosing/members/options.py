@@ -10,7 +10,6 @@ from etcdpilot.diagnosing.cluster_state import (
     statuses_of,
     undoing_drift,
 )
-from etcdpilot.diagnosing.members.hosts import observed_hosts
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
 from etcdpilot.diagnosing.wording.option_edits import restart_with, with_places
 from etcdpilot.libs.identifiers import member_id
@@ -46,7 +45,7 @@ def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     }
     return flags | {
         name: running_options(host.process)
-        for name, host in observed_hosts(evidence).items()
+        for name, host in evidence.reached_hosts.items()
         if host.process is not None
     }
 
@@ -128,7 +127,7 @@ def would_start_alone(evidence: ClusterEvidence) -> Iterator[Finding]:
         return  # the hosts, which have the markers, were not inspected
     members = [member.name for member in members_of(evidence)]
     guarded = [
-        name for name, host in observed_hosts(evidence).items() if isinstance(host.marker, Known)
+        name for name, host in evidence.reached_hosts.items() if isinstance(host.marker, Known)
     ]
     for name, options in options_of(evidence).items():
         if name in guarded:

@@ -5,7 +5,6 @@ from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, HealthQuestion
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.platforms.registry import platform_of
 
@@ -15,7 +14,7 @@ def edited_objects(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.wanted is None:
         return
     platform = platform_of(evidence.wanted)
-    hosts = (each.observed.value for each in evidence.hosts if isinstance(each.observed, Known))
+    hosts = evidence.reached_hosts.values()
     for drift in dict.fromkeys(each for host in hosts for each in platform.drift(host)):
         what, remedy = f"It {drift.predicate}", Remedy("Revert it:", Command("apply"))
         if drift.may_be_old:

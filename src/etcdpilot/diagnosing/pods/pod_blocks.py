@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import working_names
 from etcdpilot.model.redaction import redacted
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.member_blocks import (
@@ -42,7 +42,7 @@ def with_pod_blocks(
 
 def blocks_of_pods(pods: PodsEvidence, evidence: ClusterEvidence) -> Iterator[MemberBlock]:
     """Yield the blocks of the pods whose member does not work, or whose probes fail now."""
-    working = {each.name for each in evidence.members if standing(each, evidence).works}
+    working = working_names(evidence)
     sound = [each for each in pods.pods if working.intersection((each.member, each.name))]
     for pod in pods.pods:
         if pod is not pods.of(pod.member):

@@ -8,7 +8,6 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of, s
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.code_names import EPHEMERAL_DATA
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.pod_claims import KEEP_DISK, check_of_volumes
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.judged_advice import AdvisedCluster
@@ -52,12 +51,12 @@ def steps_to_keep(volumes: list[MemberVolume], manager: InPods) -> Iterator[Reme
 def with_own_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Put the deleted claims of a cluster file's members first. Other advice for these waits."""
     causes: dict[str, Finding] = {}
-    for host in evidence.hosts:
-        if evidence.wanted is None or not isinstance(host.observed, Known):
+    for name, host in evidence.reached_hosts.items():
+        if evidence.wanted is None:
             continue
-        for refusal in platform_of(evidence.wanted).volume_refusals(host.name, host.observed.value):
-            causes[host.name] = Finding.critical(
-                EPHEMERAL_DATA, host.name, refusal.what, refusal.why, refusal.remedy
+        for refusal in platform_of(evidence.wanted).volume_refusals(name, host):
+            causes[name] = Finding.critical(
+                EPHEMERAL_DATA, name, refusal.what, refusal.why, refusal.remedy
             )
     if not causes:
         return found

@@ -4,7 +4,7 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
+from etcdpilot.diagnosing.cluster_state import CLUSTER, working_names
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.code_names import NEXT_START_FAILS
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
@@ -105,7 +105,7 @@ def liveness_probe(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Fi
     killed = [
         each for each in pods.pods if each.liveness and each.liveness.has_killed and each.restarts
     ]
-    working = {each.name for each in evidence.members if standing(each, evidence).works}
+    working = working_names(evidence)
     failing = [
         pod
         for pod in pods.pods

@@ -6,11 +6,10 @@ from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.faults.differences import differences_of_member
-from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for, wrong_owner
+from etcdpilot.diagnosing.faults.start_faults import failed_member, wrong_owner
 from etcdpilot.diagnosing.members.membership import reason
 from etcdpilot.diagnosing.pods.pod_blocks import with_pod_blocks
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
-from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
@@ -23,7 +22,7 @@ from etcdpilot.model.reports.member_blocks import (
     QuotedLine,
 )
 from etcdpilot.model.reports.member_view import MemberView
-from etcdpilot.model.reports.starts import DataReport, StartEvidence
+from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.spec.embedded_etcd import K3s, Rancher
 from etcdpilot.model.state.installed import InstalledMember
 
@@ -76,7 +75,7 @@ def with_answered_data(block: MemberBlock, evidence: ClusterEvidence) -> MemberB
 
 def stored_data(seen: StartEvidence) -> DataOutline | None:
     """Return what the files of a member say of its data, if it has any that could be read."""
-    data = seen.data.value if isinstance(seen.data, Known) else DataReport()
+    data = seen.data_report
     if not (data.cluster_id or data.stored or data.logged or data.applied):
         return None
     return DataOutline(data.cluster_id, names_in(data.stored), data.logged, data.applied)
@@ -91,24 +90,22 @@ def blocks_of_hosts(evidence: ClusterEvidence) -> Iterator[MemberBlock]:
     """Yield the blocks of examined members, and of others that fail a check or do not answer."""
     unexamined = list(evidence.installed)
     for seen in evidence.starts:
-        installed = installed_as(seen.location, evidence)
+        view = failed_member(seen, evidence)
+        installed, works = view.installed, view.works
         unexamined = [each for each in unexamined if each is not installed]
-        member = member_for(seen.location, evidence)
-        name = member.name if member and member.entry and member.entry.name else seen.location.name
-        block = replace(seen.block or MemberBlock(""), member=redacted(name))
+        block = replace(seen.block or MemberBlock(""), member=redacted(view.name))
         block = replace(block, probes=failed_checks(installed))
-        is_unreached = member is not None and standing(member, evidence).is_out_of_reach
-        if member and is_unreached and installed:
-            block = replace(block, probes=(*block.probes, failed_request(member, evidence)))
-        works = member and standing(member, evidence).works
+        is_unreached = view.standing.is_out_of_reach
+        if view.answers and is_unreached and installed:
+            block = replace(block, probes=(*block.probes, failed_request(view.answers, evidence)))
         if works and seen.runs is False and installed and installed.options:
             # With the options of another member, it is taken for that one.
-            block, works = replace(block, member=redacted(installed.host or name)), False
+            block, works = replace(block, member=redacted(installed.host or view.name)), False
         if not works or (is_unreached and installed) or keeps_crashing(seen):
             differences = differences_of_member(seen, installed, evidence)
             yield replace(
                 block,
-                files=tuple(map(redacted, remarks_on_host(failed_member(seen, evidence)))),
+                files=tuple(map(redacted, remarks_on_host(view))),
                 options=options_behind(block, installed) if not differences else (),
                 differences=differences,
                 settings=settings_of(installed),
@@ -185,8 +182,8 @@ def settings_of(member: InstalledMember | None) -> tuple[str, ...]:
 
 def keeps_crashing(seen: StartEvidence) -> bool:
     """Tell whether a member that works now has served only briefly, again and again."""
-    log = seen.log.value if isinstance(seen.log, Known) else None
-    return bool(log and seen.restarts >= MANY_RESTARTS and (log.repeated or log.cut_short))
+    log = seen.log_report
+    return seen.restarts >= MANY_RESTARTS and bool(log.repeated or log.cut_short)
 
 
 def failed_checks(member: InstalledMember | None) -> tuple[FailedProbe, ...]:

@@ -118,7 +118,7 @@ def wrong_bootstrap(member: MemberComparison) -> Iterator[Mistake]:
     """Compare what only a first start reads. It decides the IDs in the data."""
     everyone, statuses = (member, *member.others), statuses_of(member.evidence).values()
     ids = {f"{x.cluster_id:x}" for x in statuses} | {x.data.cluster_id for x in everyone}
-    is_new = member.fails and member.failed is not None and not member.data.has_wal
+    is_new = member.fails and member.view.has_examination and not member.data.has_wal
     is_copy = any(each.name == member.installed.name for each in member.others)
     if member.name != member.installed.name and (is_new or is_copy):
         why = f"the members list this host as {member.name}"
@@ -152,7 +152,7 @@ def wrong_bootstrap(member: MemberComparison) -> Iterator[Mistake]:
 
 def unlike_the_others(member: MemberComparison) -> Iterator[Mistake]:
     """Report an option that all others have alike. A path may differ, if its file is there."""
-    bad_files = [each.path for each in member.failed.examination.bad_files] if member.failed else []
+    bad_files = [each.path for each in member.view.examination.bad_files]
     names = {name for each in (member, *member.others) for name in each.options} & BY_NAME.keys()
     for name in sorted(names - {"name", "data-dir", "wal-dir", "config-file"}):
         option, own, usual = BY_NAME[name], member.value(name), member.agreed(name)

@@ -34,7 +34,7 @@ class ContainerCauses:
 
     def __init__(self, member: MemberComparison, engine: Engine) -> None:
         self.member, self.engine, self.installed = member, engine, member.installed
-        self.crash = member.failed.faults[0] if member.failed and member.failed.faults else None
+        self.crash = next(iter(member.view.faults), None)
 
     def before_options(self) -> Iterator[Mistake]:
         yield from self.missing_program()
@@ -221,10 +221,10 @@ class ContainerCauses:
 
     def unreadable_files(self) -> Iterator[Mistake]:
         """etcd names only the first. Directories above a mount do not matter in a container."""
-        failed, user, inside = self.member.failed, self.installed.user, self.engine.inside
+        failed, user, inside = self.member.view, self.installed.user, self.engine.inside
         paths = {path for name, path in self.member.options.items() if name.endswith("-file")}
         denied = denied_path(self.crash) if self.crash else ""
-        if not (failed and user and denied and denied in map(inside, paths)):
+        if not (user and denied and denied in map(inside, paths)):
             return
         target, folders = target_of(self.installed), set(map(posixpath.dirname, paths))
         edits = []

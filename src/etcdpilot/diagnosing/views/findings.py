@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, standing
-from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name
+from etcdpilot.diagnosing.cluster_state import CLUSTER, is_on, working_names
+from etcdpilot.diagnosing.faults.start_faults import failed_members, running_name, view_of
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.loopback import kept_out_by, loopback_finding
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
@@ -54,9 +54,9 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
         return apart
     own_mistakes = all_mistakes(members)
     for member in members:
-        if member.failed and member.failed.examination.is_detached:
+        if member.view.examination.is_detached:
             continue  # every edit implies a restart, and only its process has its data
-        if member.failed and member.failed.examination.resume:
+        if member.view.examination.resume:
             continue  # that explains why it does not work
         mistakes = own_mistakes[member]
         if of_container := container_mistake(member, mistakes):
@@ -81,7 +81,7 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
             continue
         causes.append(own)
         if own.facts.edits and not own.facts.is_guess:
-            names = (member.name, member.failed.name if member.failed else "")
+            names = (member.name, member.view.name if member.view.has_examination else "")
             found = [
                 waiting_for(own, x)
                 if x.severity.is_bad and (x.where in names or x.rule in OF_CLUSTER)
@@ -120,7 +120,7 @@ def with_shared_causes(
     fatal = {kind_of(each) for own in mistakes.values() for each in own if each.is_cause} - {()}
     shared = dict(mistakes)
     for member, own in mistakes.items():
-        is_well = member.state.works and not (member.failed and member.failed.failure)
+        is_well = member.state.works and not member.view.failure
         if is_well or any(each.is_cause for each in own):
             continue
         if causes := [replace(each, is_cause=True) for each in own if kind_of(each) in fatal]:
@@ -158,7 +158,7 @@ def failing_next_start(member: MemberComparison, mistakes: Sequence[Mistake]) ->
 
 def with_restart_risks(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Add what the hosts of working members show. Advice that would restart them waits."""
-    working = {each.name for each in evidence.members if standing(each, evidence).works}
+    working = working_names(evidence)
     working -= {x.name for x in failed_members(evidence) if x.must_keep_running}
     for member in evidence.installed:
         name = running_name(member, evidence)
@@ -190,7 +190,7 @@ def shared_name(members: Sequence[MemberComparison], severity: Severity) -> Find
     """Report founders with one name, as from a template with the host name. Offer distinct ones."""
     urls = [each.value("initial-advertise-peer-urls") for each in members]
     first_peers = {(name, str(url)) for each in members for name, url in each.first_peers}
-    is_new = all(each.crash and each.failed and each.failed.is_empty for each in members)
+    is_new = all(each.crash and each.view.is_empty for each in members)
     is_shared = len(set(urls)) > 1 and {(members[0].name, x) for x in urls} <= first_peers
     if not (is_new and is_shared):
         return None
@@ -224,7 +224,9 @@ def views_of(evidence: ClusterEvidence) -> list[MemberComparison]:
     """Leave out those whose options are not all known, or are meant for an unknown container."""
     failed = {id(each.installed): each for each in failed_members(evidence)}
     members = [
-        MemberComparison(each, failed.get(id(each)), evidence)
+        MemberComparison(
+            each, failed.get(id(each)) or view_of(each.name, None, each, evidence), evidence
+        )
         for each in evidence.installed
         if each.files and "etcd" in (each.program or "etcd")
     ]

@@ -36,7 +36,7 @@ def releases_of(member: MemberComparison) -> Releases:
     lacking = [x for x in EVERY_LINE if any(n in BY_NAME and not available(n, x) for n in named)]
     statuses = statuses_of(member.evidence)
     status = statuses.get(member.name)
-    version = status.version if status else member.failed.log.version if member.failed else ""
+    version = status.version if status else member.view.log.version
     version = version or next((each.version for each in statuses.values()), "")
     if lacking:
         return (lacking[-1],)
@@ -75,11 +75,11 @@ def lint_mistakes(member: MemberComparison) -> Iterator[Mistake]:
 
 def prevents_start(finding: LintFinding, member: MemberComparison) -> bool:
     """Tell whether the mistake keeps a stopped member down, although no log of etcd shows it."""
-    if member.failed is None or member.failed.examination.runs is not False:
+    if member.view.examination.runs is not False:
         return False
     if member.has_broken_unit:
         return finding.rule == MISREAD_UNIT
-    is_unlogged = not member.failed.log.version  # under nohup, 3.4 writes to the journal instead
+    is_unlogged = not member.view.log.version  # under nohup, 3.4 writes to the journal instead
     return finding.correction in FATAL or (is_unlogged and finding.rule == BAD_OPTION_VALUE)
 
 

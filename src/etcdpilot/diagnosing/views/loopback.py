@@ -26,7 +26,7 @@ def is_local(*texts: str) -> bool:
 
 def must_join(member: MemberComparison) -> bool:
     has_served = member.entry is not None and bool(member.entry.client_urls)
-    return not has_served or bool(member.failed and member.failed.is_spoiled)
+    return not has_served or member.view.is_spoiled
 
 
 def kept_out_by(member: MemberComparison) -> list[MemberComparison]:

@@ -25,7 +25,7 @@ from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.member_view import NOT_READ, MemberView
+from etcdpilot.model.reports.member_view import MemberView
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
@@ -65,16 +65,16 @@ class MemberComparison:
     """
 
     def __init__(
-        self, installed: InstalledMember, failed: MemberView | None, evidence: ClusterEvidence
+        self, installed: InstalledMember, view: MemberView, evidence: ClusterEvidence
     ) -> None:
         """Collect the views of one member. `acquainted` adds the other members afterwards."""
-        self.installed, self.failed, self.evidence = installed, failed, evidence
+        self.installed, self.view, self.evidence = installed, view, evidence
         self.options, self.seen = installed.options, installed.seen
-        self.data = failed.data if failed else NOT_READ
-        self.faults = {fault.fault for fault in failed.faults} if failed else set()
+        self.data = view.data
+        self.faults = {fault.fault for fault in view.faults}
         is_of_host = self.faults & OF_HOST and StartFault.OPTION not in self.faults
-        self.crash = failed.log.crash if failed and not is_of_host else None
-        self.served = failed.log.served_with if failed else {}
+        self.crash = None if is_of_host else view.log.crash
+        self.served = view.log.served_with
         self.others: list[MemberComparison] = []
         self.first_peers: list[tuple[str, MemberUrl]] = []  # of its `initial-cluster`
         for peer in installed.urls("initial-cluster"):
@@ -107,18 +107,16 @@ class MemberComparison:
     @property
     def fails(self) -> bool:
         """Tell whether it has crashed, or runs and does not work. A stopped one does not fail."""
-        runs = self.failed is None or self.failed.examination.runs is not False
+        runs = self.view.examination.runs is not False
         runs &= self.installed.engine is None or self.installed.engine.is_up
-        if (
-            self.failed and not self.failed.examination.is_examined
-        ):  # it may be stopped or suspended
-            runs &= self.state.runs_in_vain
+        if self.view.has_examination and not self.view.examination.is_examined:
+            runs &= self.state.runs_in_vain  # it may be stopped or suspended
         return self.crash is not None or (runs and not self.state.answers)
 
     @property
     def may_have_crashed(self) -> bool:
         """Tell whether it does not work, and no log was read that could say why."""
-        has_no_log = self.failed is not None and isinstance(self.failed.examination.log, Unknown)
+        has_no_log = self.view.has_examination and isinstance(self.view.examination.log, Unknown)
         return has_no_log and not self.state.works
 
     @property
@@ -130,7 +128,7 @@ class MemberComparison:
     @property
     def has_broken_unit(self) -> bool:
         """Tell whether systemd refuses its unit, so that etcd never sees the options."""
-        failure = self.failed.failure if self.failed else None
+        failure = self.view.failure
         return failure is not None and failure.failure == "bad-setting"
 
     @property
@@ -205,8 +203,7 @@ class MemberComparison:
         are copies of each other, so together they have one vote.
         """
         votes = [*dict.fromkeys(url for name, url in self.all_first_peers if name == self.name)]
-        if self.failed:
-            votes += urls_in(*self.failed.stored_urls)
+        votes += urls_in(*self.view.stored_urls)
         votes += urls_in(self.options.get("initial-advertise-peer-urls", ""))
         url = self.elected(votes, self.urls("listen-peer-urls"))
         is_stated = bool(votes) and url.is_loopback
@@ -291,9 +288,7 @@ class MemberComparison:
     @property
     def has_moved_properly(self) -> bool:
         """Tell whether it listens where the member list has it, unlike at its first start."""
-        listed_urls = self.failed.stored_urls if self.failed else ()
-        if self.entry:
-            listed_urls = self.entry.peer_urls
+        listed_urls = self.entry.peer_urls if self.entry else self.view.stored_urls
         listeners = () if self.crash else self.urls("listen-peer-urls")
         for url in urls_in(*listed_urls):
             has_moved = url != self.peer_url and url.scheme == self.peer_url.scheme

@@ -31,7 +31,7 @@ def corrected(member: MemberComparison, mistakes: list[Mistake]) -> MemberCompar
     changes = {name: value for each in mistakes for name, value in each.changes.items()}
     options = {name: x for name, x in {**member.options, **changes}.items() if x is not None}
     return MemberComparison(
-        replace(member.installed, options=options), member.failed, member.evidence
+        replace(member.installed, options=options), member.view, member.evidence
     )
 
 

@@ -35,7 +35,7 @@ def without_options(member: MemberComparison) -> Iterator[Mistake]:
     is_bare = member.options.keys() <= {"name", "data-dir", "config-file"}
     if not (is_bare and is_expected) and not (member.crash and not member.options):
         return
-    bad_files = member.failed.examination.bad_files if member.failed else ()
+    bad_files = member.view.examination.bad_files
     texts = {each.path: each.text for each in member.installed.files}
     gone = (x for x in bad_files if x.role in ROLES and x.path not in texts)
     file = next((StartFile(x.path, ROLES[x.role], "") for x in gone), member.installed.files[-1])

@@ -15,7 +15,7 @@ from msgspec import Struct
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.space import SpaceForecast
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
@@ -439,9 +439,14 @@ class ClusterEvidence(Struct, frozen=True):
 
     def log_files(self, member: str) -> int:
         """Count this member's WAL and raft snapshot files. Return 0 if its host was not read."""
-        if (host := self.host(member)) and isinstance(host.observed, Known):
-            return host.observed.value.data.log_files
+        if host := self.reached_hosts.get(member):
+            return host.data.log_files
         return next((each.seen.log_files for each in self.installed if each.name == member), 0)
+
+    @property
+    def reached_hosts(self) -> dict[str, HostObservation]:
+        """Return the observation of each host that was reached, by the name of its member."""
+        return known_values((host.name, host.observed) for host in self.hosts)
 
     def host(self, member: str) -> HostEvidence | None:
         """Return the evidence about the host of this member of the cluster file, if any."""

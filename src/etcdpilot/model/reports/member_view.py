@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.edits import EditTarget
     from etcdpilot.model.etcd.answers import MemberEntry
 
-NOT_READ = DataReport()
 NOT_EXAMINED = StartEvidence(MemberLocation("", {}, "", LogSource()), NOT_ASKED, NOT_ASKED)
 OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them
 
@@ -118,14 +117,12 @@ class MemberView(Struct, frozen=True):
     @property
     def data(self) -> DataReport:
         """Return what its data directory shows, or an empty report if that was not read."""
-        return self.examination.data.value if isinstance(self.examination.data, Known) else NOT_READ
+        return self.examination.data_report
 
     @property
     def log(self) -> LogReport:
         """Return what the end of its log shows, or an empty report if that was not read."""
-        return (
-            self.examination.log.value if isinstance(self.examination.log, Known) else LogReport()
-        )
+        return self.examination.log_report
 
     @property
     def is_empty(self) -> bool:

@@ -332,6 +332,16 @@ class StartEvidence:
     failed_probes: frozenset[Probe] = frozenset()  # `log` or `data` says why
 
     @property
+    def log_report(self) -> LogReport:
+        """Return what the end of its log shows, or an empty report if that was not read."""
+        return self.log.value if isinstance(self.log, Known) else LogReport()
+
+    @property
+    def data_report(self) -> DataReport:
+        """Return what its data directory shows, or an empty report if that was not read."""
+        return self.data.value if isinstance(self.data, Known) else DataReport()
+
+    @property
     def holder_of_deleted_data(self) -> int | None:
         """Return the PID of the process that has the deleted database open, if there is one."""
         return int(self.open_database.split("/")[2]) if self.open_database else None

@@ -172,7 +172,7 @@ async def release_of(host: SshHost, member: InstalledMember, start: StartEvidenc
     elif member.is_static_pod:
         printed = await runner(host)("reading its manifest", static_pods.LOOK, "", "")
         said = str(image_release(static_pods.manifest_text(answers(printed))) or "")
-    logged = start.log.value.version if isinstance(start.log, Known) else ""
+    logged = start.log_report.version
     return next((each for each in (said, logged) if RELEASE.fullmatch(each)), "")
 
 

@@ -8,7 +8,6 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -48,4 +47,4 @@ async def data_of_member(
 async def stored_data(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> DataReport:
     driver = driver_of(wanted, name, hosts)
     start = await examine(driver.run_script, driver.member_location())
-    return start.data.value if isinstance(start.data, Known) else DataReport()
+    return start.data_report

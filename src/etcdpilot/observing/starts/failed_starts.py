@@ -194,9 +194,9 @@ async def damage_in_log(run: RunScript, location: MemberLocation) -> str:
 def start_damage(found: StartEvidence) -> tuple[str, ...]:
     """Why it cannot start with its data, as `doctor` says it. The log counts only if nothing was
     put in the place of the data since."""
-    if isinstance(found.data, Known) and found.data.value.damage:
-        return tuple(each.sentence for each in found.data.value.damage)
-    log = found.log.value if isinstance(found.log, Known) else LogReport()
+    if found.data_report.damage:
+        return tuple(each.sentence for each in found.data_report.damage)
+    log = found.log_report
     crash = log.crash or log.repeated
     is_newer = any(each.changed > log.written + LATER for each in found.files)
     return (crash.sentence,) if crash and crash.fault in DAMAGES and not is_newer else ()
@@ -303,7 +303,7 @@ def log_in(said: dict[str, list[str]], location: MemberLocation) -> Known[LogRep
 async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] | Unknown:
     from etcdpilot.observing.starts.data_damage import data_report
 
-    log = found.log.value if isinstance(found.log, Known) else LogReport()
+    log = found.log_report
     report = partial(
         data_report,
         found.location,

@@ -6,7 +6,6 @@ from datetime import datetime
 
 from etcdpilot.model.addresses import MemberUrl, bracketed, is_address
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.planning.commands.adoption import (
@@ -24,7 +23,7 @@ def address_of(adopted: AdoptedMember) -> str:
 def has_moved(adopted: AdoptedMember) -> bool:
     """Tell whether its host was reached at another address than the one it cannot listen on."""
     start = adopted.reading.start if adopted.reading else None
-    crash = start.log.value.crash if start and isinstance(start.log, Known) else None
+    crash = start.log_report.crash if start else None
     if crash is None or works(adopted) or address_of(adopted) == adopted.member.login.host:
         return False
     return "cannot assign requested address" in crash.line

@@ -108,9 +108,7 @@ def lets_clients_queue(examination: StartEvidence) -> bool:
 
     Then many connections are the consequence of its silence, and not the cause.
     """
-    return bool(examination.resume) or (
-        isinstance(examination.log, Known) and examination.log.value.awaits_quorum
-    )
+    return bool(examination.resume) or examination.log_report.awaits_quorum
 
 
 def locate_member(etcd: InstalledMember) -> MemberLocation:
@@ -209,7 +207,7 @@ async def with_managed_starts(
         return evidence
     starts = tuple(filter(None, await asyncio.gather(*looks())))
     if not desired.exists:  # only why its first start fails; nothing is known to be lost
-        crashed = tuple(x for x in starts if isinstance(x.log, Known) and x.log.value.crash)
+        crashed = tuple(x for x in starts if x.log_report.crash)
         blocks = (each.block for each in starts if each not in crashed)
         evidence, starts = replace(evidence, first_starts=tuple(filter(None, blocks))), crashed
     return with_starts(evidence, starts)

@@ -71,7 +71,7 @@ async def read_recent_logs(
     else:
         from etcdpilot.drivers.registry import driver_of
 
-        hosts = known_values((host.name, host.observed) for host in evidence.hosts)
+        hosts = evidence.reached_hosts
         for name in (name for name, host in hosts.items() if host.service.fragment):
             driver = driver_of(context.wanted, name, context.hosts)
             run = driver.run_script if context.wanted.abilities.has_shell else None

@@ -11,7 +11,6 @@ from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
-from etcdpilot.diagnosing.members.hosts import observed_hosts
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.member_snapshots import Checksum, MemberSnapshots, SnapshotFolder
@@ -49,7 +48,7 @@ async def own_snapshots(
     evidence: ClusterEvidence, context: ClusterContext, *, deep: bool
 ) -> MemberSnapshots | None:
     """Read those of a cluster with a cluster file. Return None if it can have none."""
-    answering = observed_hosts(evidence).keys() & context.wanted.names
+    answering = evidence.reached_hosts.keys() & context.wanted.names
     silent = own_places(context, context.wanted.names - answering).places
     places = own_places(context, answering)
     if not (places.cluster_ids and (places.places or silent)):

@@ -99,7 +99,6 @@ async def describe(
         correction = replace(correction, name=edited.name)  # the list has only its ID
 
     start = await examine(member.machine.run, locate_member(member), with_data=False)
-    has_served = isinstance(start.log, Known) and start.log.value.has_served
     takes_no_part = standings.get(name) in (Standing.NO_LEADER, Standing.DOWN) or start.resume
     has_process = (await ForeignMember(member).process()).isdigit()
     return CorrectionFacts(
@@ -107,7 +106,9 @@ async def describe(
         dict(edited.options),
         correction.peer_urls or place.peer_urls,
         has_data=has_wal(edited) or (edited.is_data_guessed and not correction.files),
-        has_served=has_served or has_wal(member) or bool(entry and entry.client_urls),
+        has_served=start.log_report.has_served
+        or has_wal(member)
+        or bool(entry and entry.client_urls),
         free_bytes=start.free_bytes,
         may_vote=is_working or (has_process and not takes_no_part),
         unmounted="" if is_working else start.unmounted,
