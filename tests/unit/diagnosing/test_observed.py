@@ -17,7 +17,7 @@ from etcdpilot.model.reports.peers import OpenConnections
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.model.state.member_state import Port, Signs
-from etcdpilot.workflows.change.failed_starts import has_met_restart, with_starts
+from etcdpilot.workflows.doctor.examinations import has_met_restart, with_starts
 from tests.unit.diagnosing import sound_members
 from tests.unit.diagnosing.failed_probes import LATE, invented_causes
 from tests.unit.diagnosing.recent_logs import log

@@ -6,7 +6,7 @@ It changes no member. Every command that says how a cluster does gets its verdic
 from __future__ import annotations
 
 __lazy_modules__ = [
-    "etcdpilot.workflows.change.failed_starts",
+    "etcdpilot.workflows.doctor.examinations",
     "etcdpilot.workflows.context.external",
 ]
 
@@ -24,8 +24,8 @@ from etcdpilot.model.code_names import MEMBER_DOWN, MEMBER_STOPPED
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.reports.depth import Depth
-from etcdpilot.workflows.change.failed_starts import has_met_restart
 from etcdpilot.workflows.context.external import open_endpoints
+from etcdpilot.workflows.doctor.examinations import has_met_restart
 from etcdpilot.workflows.doctor.look import Look
 from etcdpilot.workflows.doctor.probes import collect_evidence
 from etcdpilot.workflows.doctor.running_change import running_change

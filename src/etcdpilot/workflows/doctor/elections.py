@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.workflows.doctor.logs"]
-
 import asyncio
 import re
 from collections.abc import Sequence
@@ -11,12 +9,12 @@ from contextlib import suppress
 from copy import replace
 
 from etcdpilot.diagnosing.members.speed import election_witness
+from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.evidence import ClusterEvidence, Elections
-from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
 from etcdpilot.workflows.doctor.look import Look
+from etcdpilot.workflows.doctor.reached_members import reached_members
 
 LINES, SECONDS = 5000, 3.0
 ELECTED = re.compile(
@@ -32,23 +30,17 @@ async def in_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     """Search the logs for elections, if a member counts leader changes that no restart explains."""
     if not election_witness(evidence):
         return evidence
-    return replace(evidence, elections=await read_elections(evidence, look.own))
+    readers = {each.place.name: each.log for each in reached_members(look.context, evidence)}
+    voters = (member.name for member in evidence.members if member.is_voter)
+    logs = await asyncio.gather(*(tail_of(readers.get(name)) for name in voters))
+    return replace(evidence, elections=parse_elections(logs))
 
 
-async def read_elections(evidence: ClusterEvidence, context: ClusterContext | None) -> Elections:
-    """Read the end of each voter's log, and return the leader elections that they show."""
-
-    async def log_of(name: str) -> str:
-        """Return the last lines of this member's log, or "" if reading fails or takes too long."""
-        with suppress(EtcdpilotError, TimeoutError):
-            log = (
-                reader_of(context, name) if context else installed_reader(evidence.installed, name)
-            )
-            return await asyncio.wait_for(log.tail(LINES), scaled(SECONDS))
-        return ""
-
-    logs = await asyncio.gather(*(log_of(each.name) for each in evidence.members if each.is_voter))
-    return parse_elections(logs)
+async def tail_of(log: LogReader | None) -> str:
+    """Return the last lines of a log, or "" if reading fails or takes too long."""
+    with suppress(EtcdpilotError, TimeoutError):
+        return await asyncio.wait_for(log.tail(LINES), scaled(SECONDS)) if log else ""
+    return ""
 
 
 def parse_elections(logs: Sequence[str]) -> Elections:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from copy import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
@@ -23,13 +23,11 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.log_events import LogEvent, RecentLog
 from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
-from etcdpilot.workflows.change.failed_starts import locate_member, members_with_shell, works
 from etcdpilot.workflows.doctor.look import Look
+from etcdpilot.workflows.doctor.reached_members import Member, reached_members
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
-    from etcdpilot.model.reports.starts import MemberLocation
-    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    pass
 
 FEW_LINES, MANY_LINES = 1000, 30_000
 SECONDS = 4.0
@@ -47,35 +45,17 @@ async def recent_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     is_only_full = alarms == {AlarmType.NOSPACE} and quorum_of(evidence).is_complete
     if look.is_for_repair and is_only_full:
         return evidence
-    return replace(evidence, logs=await read_recent_logs(evidence, look.own, deep=look.is_deep))
+    members = reached_members(look.context, evidence)
+    return replace(evidence, logs=await read_recent_logs(members, evidence, deep=look.is_deep))
 
 
 async def read_recent_logs(
-    evidence: ClusterEvidence, context: ClusterContext | None, *, deep: bool
+    members: Sequence[Member], evidence: ClusterEvidence, *, deep: bool
 ) -> tuple[RecentLog, ...]:
     """Read the last hour of all members' logs at the same time, and return the events in each.
 
-    Without `context`, these are the installed members of an external cluster. With it, they are
-    those whose host has answered and has their service. A member that works, and keeps logging a
-    warning, also gets a block of evidence.
+    A member that works, and keeps logging a warning, also gets a block of evidence.
     """
-    sources: list[tuple[LogReader, MemberLocation, RunScript | None]] = []
-    run: RunScript | None
-    if context is None:
-        from etcdpilot.workflows.doctor.logs import log_of_installed
-
-        with_shell = members_with_shell(evidence)
-        for member in evidence.installed:
-            run = member.machine.run if any(member is each for each in with_shell) else None
-            sources.append((log_of_installed(member), locate_member(member), run))
-    else:
-        from etcdpilot.drivers.registry import driver_of
-
-        hosts = evidence.reached_hosts
-        for name in (name for name, host in hosts.items() if host.service.fragment):
-            driver = driver_of(context.wanted, name, context.hosts)
-            run = driver.run_script if context.wanted.abilities.has_shell else None
-            sources.append((driver.log(), driver.member_location(), run))
     clocks = known_values((member.name, member.clock) for member in evidence.members)
     gone = [
         as_hex(member.entry.id)
@@ -83,18 +63,19 @@ async def read_recent_logs(
         if member.entry and standing(member, evidence) in GONE
     ]
 
-    async def read(log: LogReader, location: MemberLocation, run: RunScript | None) -> RecentLog:
+    async def read(member: Member, log: LogReader) -> RecentLog:
+        location, run = member.place, member.run
         clock = clocks.get(location.name, 0)
         recent = await read_recent(location.name, log, clock, deep=deep, gone=gone)
         recent = await with_repetitions_confirmed(recent, log, clock, evidence)
-        if recent.block is None or not works(location, evidence):
+        if recent.block is None or not member.works:
             return replace(recent, block=None)  # the others are examined anyway
         from etcdpilot.observing.starts.failed_starts import block_of_host
 
         of_host = await block_of_host(run, location) if run else None
         return replace(recent, block=replace(of_host or recent.block, log=recent.block.log))
 
-    reading = asyncio.gather(*(read(*source) for source in sources))
+    reading = asyncio.gather(*(read(member, member.log) for member in members if member.log))
     await asyncio.sleep(0.001)  # the reads begin, and take about as long as loading the catalogue
     recognise("")
     return tuple(await reading)

@@ -7,14 +7,14 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.drivers.log_readers import ContainerLog, HostLog, LogReader
+from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.logs import LogLine, MemberLog
 from etcdpilot.model.sentences import listed
 from etcdpilot.observing.starts.log_lines import lines_in
-from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.doctor.reached_members import log_of_installed
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.installed import InstalledMember
@@ -96,14 +96,3 @@ def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogRe
             ),
         )
     return log_of_installed(found[0])
-
-
-def log_of_installed(member: InstalledMember) -> LogReader:
-    """Return the log reader of an external member: Kubernetes' API for a pod, else its host."""
-    from etcdpilot.observing.pods.pod_settings import PodSettings
-
-    machine, asked = member.machine, locate_member(member)
-    if isinstance(machine, PodSettings):
-        values = machine.values
-        return ContainerLog(values.api, values.namespace, machine.name, machine.container["name"])
-    return HostLog(machine.run, asked.log, asked.host)

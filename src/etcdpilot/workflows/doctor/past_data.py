@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from copy import replace
 from datetime import datetime
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.database.past_data import (
@@ -26,28 +26,16 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import entries
 from etcdpilot.state.last_backup import accept_marks, note_marks
 from etcdpilot.state.records import DETACHED, MANUAL_MOUNTS, OLDER_DATA
-from etcdpilot.workflows.change.failed_starts import locate_member, members_with_shell, works
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
-from etcdpilot.workflows.doctor.look import Look
+from etcdpilot.workflows.doctor.look import Look, external_state
+from etcdpilot.workflows.doctor.reached_members import Member, reached_members
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 SEARCH_SECONDS = 15.0
-
-
-class DataShell(NamedTuple):
-    """Runs scripts on the host of a working member, and knows which directories to search there."""
-
-    run: RunScript
-    place: MemberLocation
-    others: tuple[str, ...]  # the data directories of other etcds on its host
-    unused: tuple[str, ...] = ()  # those of no etcd, on other volumes or at the usual path
-    project: str = ""  # the directory of its Compose file
 
 
 async def older_data(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
@@ -61,10 +49,10 @@ async def older_data(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     if state is None or is_replaced or not quorum_of(evidence).holds:
         return replace(evidence, past=None)
     backups = evidence.past.backups if evidence.past else BackupComparison()
-    shells = own_shells(evidence, look.own) if look.own else installed_shells(evidence)
+    members = searchable_members(look.context, evidence)
     mounts = manual_mounts(evidence)
     needs_age = bool(backups.missed or any(mounts.values()) or noted_mounts(state))
-    starts = await asyncio.gather(*(read_data_start(each, needs_age=needs_age) for each in shells))
+    starts = await asyncio.gather(*(read_data_start(each, needs_age=needs_age) for each in members))
     has_file = bool(look.own or look.access.state)
     past = PastData(backups, with_lost_mounts(starts, mounts, state), has_file)
     if look.own and look.own.wanted.adopted is None and any(start.copies for start in starts):
@@ -122,44 +110,11 @@ def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:
         note_marks(state, evidence.past.backups.marks)
 
 
-def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataShell]:
-    """Return a shell beside the data of each working member of the cluster file.
-
-    Members in pods have none: reading a volume takes a pod of ours, and `doctor` creates none.
-    """
-    from etcdpilot.drivers.registry import driver_of
-
-    wanted, shells = context.wanted, []
-    if not wanted.abilities.has_shell:
-        return []
-    for member in wanted.members:
-        host, driver = evidence.host(member.name), driver_of(wanted, member.name, context.hosts)
-        if host and isinstance(host.observed, Known):
-            others = tuple(each.paths.data for each in wanted.members if each.host == member.host)
-            shells.append(DataShell(driver.run_script, driver.member_location(), others))
-    return [shell for shell in shells if works(shell.place, evidence)]
-
-
-def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
-    """Return a shell beside the data of each working member of an external cluster.
-
-    Members in pods, and those whose data directory is not an absolute path, are left out.
-    """
-    shells = []
-    for member in members_with_shell(evidence):
-        if not member.data.startswith("/"):
-            continue
-        unused = sorted({*member.seen.unused_data, *member.seen.distant_data})
-        shell = DataShell(
-            member.machine.run,
-            locate_member(member),
-            tuple(member.data_on_host),
-            tuple(unused),
-            compose_directory(member),
-        )
-        if works(shell.place, evidence):
-            shells.append(shell)
-    return shells
+def searchable_members(context: ClusterContext, evidence: ClusterEvidence) -> list[Member]:
+    """Return the working members that have a shell beside their data, whose path is known."""
+    leaving = context.wanted.former_names
+    members = (x for x in reached_members(context, evidence) if x.place.name not in leaving)
+    return [each for each in members if each.works and each.run and each.place.data.startswith("/")]
 
 
 def compose_directory(member: InstalledMember) -> str:
@@ -168,13 +123,16 @@ def compose_directory(member: InstalledMember) -> str:
     return member.files[-1].path.rpartition("/")[0] if is_composed else ""
 
 
-async def read_data_start(shell: DataShell, *, needs_age: bool = False) -> DataStart:
+async def read_data_start(member: Member, *, needs_age: bool = False) -> DataStart:
     """Find out on its host how a member's data began, and which older copies lie beside it.
 
     The WAL and the copies are read only with `needs_age`, or if other data lies nearby. Copies do
     not count after a rejoin or an accepted loss. A failure of the host is the result's `problem`.
     """
-    run, place, others, unused, project = shell
+    run, place, others, etcd = member.run, member.place, member.neighbours, member.installed
+    assert run is not None
+    unused = tuple(sorted({*etcd.seen.unused_data, *etcd.seen.distant_data})) if etcd else ()
+    project = compose_directory(etcd) if etcd else ""
     try:
         async with asyncio.timeout(scaled(SEARCH_SECONDS)):
             report = answers(await run("looking beside its data", DATA_START, place.data, *others))
@@ -249,16 +207,16 @@ def note_detached(evidence: ClusterEvidence, state: StateFolder) -> None:
             state.note(DETACHED, tuple(sorted(names)))
 
 
-async def accept_losses(
-    evidence: ClusterEvidence, state: StateFolder, shells: Sequence[DataShell]
-) -> None:
+async def accept_losses(evidence: ClusterEvidence, context: ClusterContext) -> None:
     """Record that a person goes on with the present data. No copy or backup is touched.
 
     The consent to an empty start lies in that data, so it holds on every machine, and not for a
     later empty start.
     """
     assert evidence.past is not None
+    state = external_state(evidence, context.access) if context.access else context.state
     accept_marks(state, evidence.past.backups.missed, present_revision(evidence))
     if abandoned_copies(evidence) or any(start.lost_mount for start in evidence.past.starts):
-        for run, place, *_ in shells:
-            await run("noting the accepted loss", ACCEPT_START, place.data)
+        for member in searchable_members(context, evidence):
+            assert member.run is not None
+            await member.run("noting the accepted loss", ACCEPT_START, member.place.data)

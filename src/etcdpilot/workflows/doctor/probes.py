@@ -140,7 +140,7 @@ STAGES: tuple[tuple[Probe, ...], ...] = (
         Probe("found_hosts:moved_kubeadm_nodes", HOSTS, (found_hosts,)),
         Probe("certificates:files_of_failing", HOSTS, (found_hosts,)),
         Probe("firewalls:peer_ports", HOSTS, (found_hosts,)),
-        Probe("examinations:full_disks", HOSTS),
+        Probe("full_disks:fillers", HOSTS),
     ),
     (Probe("certificates:compared_cas", HOSTS, (found_hosts,)),),
     (Probe("examinations:copies", HOSTS),),

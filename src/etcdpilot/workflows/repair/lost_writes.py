@@ -12,7 +12,6 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor import past_data
-from etcdpilot.workflows.doctor.look import external_state
 from etcdpilot.workflows.repair.going_back import use_restore
 from etcdpilot.workflows.repair.interface import RepairRun
 
@@ -90,11 +89,5 @@ def question_about(loss: Finding) -> Question:
 
 async def accept(evidence: ClusterEvidence, cluster: Cluster) -> None:
     """Record that the user accepts the lost writes, so that `doctor` no longer reports them."""
-    if not cluster.owns_configuration:
-        state = external_state(evidence, cluster.config)
-        shells = past_data.installed_shells(evidence)
-        await past_data.accept_losses(evidence, state, shells)
-        return
-    async with cluster.open() as context:
-        shells = past_data.own_shells(evidence, context)
-        await past_data.accept_losses(evidence, context.state, shells)
+    async with cluster.open(needs_members=False) as context:
+        await past_data.accept_losses(evidence, context)
