@@ -27,7 +27,7 @@ from lab.support.etcd_versions import Etcd, all_versions
 
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 SOURCE = Path(__file__).parent.parent / "src"
-RELEASE = "3.6.16"
+RELEASE = "3.6.18"
 LAST_RELEASE = "85df6a4c7"  # a commit of etcdpilot
 PATIENCE = 1800.0  # seconds for one command
 MISSED = 3  # the exit code for a missed budget; Python exits with 1 after a crash

@@ -34,7 +34,7 @@ GROWTH = LINEAR.for_all("lint of 20,000 lines")
 NESTED = "[" * 10_000 + "]" * 10_000
 # Nothing listens there: every input is refused before the first request.
 NOWHERE = "--endpoints 127.0.0.1:1"
-CLUSTER = "name: a\netcd: {version: 3.6.16}\nmembers: [{name: a, host: 127.0.0.1}]\n"
+CLUSTER = "name: a\netcd: {version: 3.6.18}\nmembers: [{name: a, host: 127.0.0.1}]\n"
 LOGIN = "name: a\nhosts: {kind: external}\naccess: {endpoints: [http://127.0.0.1:1], user: a, password-file: huge}\n"
 TOO_LARGE, TOO_DEEP = "too large", "levels deep"
 # The command, and a part of its message. Standard input is the file `huge`.

@@ -1,6 +1,6 @@
 """Measures commands on large databases: their time, their memory, and how long writes pause.
 
-    python -m bench.large [--mebibytes 400 4096] [--value-size 7400] [--cold] [--etcd 3.6.16]
+    python -m bench.large [--mebibytes 400 4096] [--value-size 7400] [--cold] [--etcd 3.6.18]
                           [--only backup repair restore] [--members 3] [--restored] [--timelines]
 
 Three members on this machine, with etcd's default timers. Each member has a writer of its own, so

@@ -1,4 +1,4 @@
-"""Measures a rolling restart, a change of an option, and an upgrade from 3.5.35 to 3.6.16 on three
+"""Measures a rolling restart, a change of an option, and an upgrade from 3.5.37 to 3.6.18 on three
 test hosts, during 200 writes a second. The same is done by hand. Needs root on Linux, for the test
 hosts.
 
@@ -25,7 +25,7 @@ from lab.hosts import Lab
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site
 
-OLD, NEW = "3.5.35", RELEASE
+OLD, NEW = "3.5.37", RELEASE
 
 
 def etcd(version: str) -> Path:

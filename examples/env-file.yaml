@@ -6,7 +6,7 @@
 name: etcd-cluster
 token: etcd-cluster
 etcd:
-  version: 3.5.33
+  version: 3.5.37
   source:
     archive: https://github.com/etcd-io/etcd/releases/download/v{version}/etcd-v{version}-linux-{arch}.tar.gz
     sha256: published

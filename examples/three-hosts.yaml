@@ -2,10 +2,10 @@
 # `etcdpilot init HOST…` prints such a file for your hosts.
 name: prod
 etcd:
-  version: 3.5.33
+  version: 3.5.37
   source:
     archive: https://github.com/etcd-io/etcd/releases/download/v{version}/etcd-v{version}-linux-{arch}.tar.gz
-    sha256: published            # or the digests themselves: {3.5.33/amd64: …, 3.5.33/arm64: …}
+    sha256: published            # or the digests themselves: {3.5.37/amd64: …, 3.5.37/arm64: …}
   options:
     quota-backend-bytes: 8GiB
     auto-compaction-mode: periodic

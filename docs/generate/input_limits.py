@@ -42,7 +42,7 @@ unless it has an ending such as `.txt` or `.pw`.
 | --- | --- |
 | `true`, `false` in a cluster file | `yes`, `no`, `on`, `off`, also with capitals |
 | lifetimes and schedules, such as `90d` | `90 days`, `1h30m`, `1.5h`, `6 months`. `m` means minutes, and `M` is refused |
-| a release, such as `3.6.16` | `v3.6.16`. For `init`, `upgrade` and `lint`, `3.6` means the newest 3.6 that etcdpilot knows |
+| a release, such as `3.6.18` | `v3.6.18`. For `init`, `upgrade` and `lint`, `3.6` means the newest 3.6 that etcdpilot knows |
 
 ## Limits
 

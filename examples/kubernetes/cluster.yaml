@@ -7,7 +7,7 @@ metadata:
 spec:
   members: 3  # each on a node of its own
   etcd:
-    version: 3.6.16
+    version: 3.6.18
   hosts:
     kubernetes:
       storage: {size: 8Gi}

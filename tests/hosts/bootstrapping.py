@@ -20,7 +20,7 @@ from lab.support.waits import until
 
 DOMAIN = "example.test"
 HERE = CONTROLLER.address
-LINES = ("3.4.23", "3.5.30", "3.6.16", "3.7.3")
+LINES = ("3.4.23", "3.5.30", "3.6.18", "3.7.5")
 HAD = {each.version: each for each in all_versions()}
 CACHE = Path(os.environ.get("ETCDPILOT_LAB_CACHE") or Path.home() / ".cache" / "etcdpilot-lab")
 DEBIANS = CACHE / "tools" / "etcd-discovery" / "usr" / "bin" / "discovery.etcd.io"

@@ -27,7 +27,7 @@ from tests.hosts.bootstrapping import DOMAIN, LINES
 
 USUAL = {
     ("own service, https", "3.5.30"),
-    ("endpoints", "3.7.3"),
+    ("endpoints", "3.7.5"),
     ("DNS, http", "3.4.23"),
 }
 LISTED = re.compile("the members are listed|registers the members and lists them")
@@ -70,19 +70,19 @@ def meeting(way: str, site: Site, version: str) -> Iterator[BootstrapCase]:
             with ways.debian_discovery(site) as url:
                 yield BootstrapCase(f"{{discovery: {{url: '{url}'}}}}")
         case "endpoints":
-            with ways.keeper(site, "3.7.3") as url:
+            with ways.keeper(site, "3.7.5") as url:
                 yield BootstrapCase(f"{{discovery: {{endpoints: ['{url}']}}}}", said=helped)
         case "endpoints, https":
             ways.make_keys(folder)
             ways.trust_ca_on_hosts(site, folder)
-            with ways.keeper(site, "3.7.3", keys=folder) as url:
+            with ways.keeper(site, "3.7.5", keys=folder) as url:
                 trusting = {"SSL_CERT_FILE": str(folder / "ca.pem")}
                 yield BootstrapCase(
                     f"{{discovery: {{endpoints: ['{url}']}}}}", environment=trusting, said=helped
                 )
         case "endpoints, client certificates":
             ways.make_keys(folder)
-            with ways.keeper(site, "3.7.3", keys=folder, clients=True) as url:
+            with ways.keeper(site, "3.7.5", keys=folder, clients=True) as url:
                 keys = ", ".join(f"{name}: {folder}/{file}.pem" for name, file in FILES)
                 yield BootstrapCase(
                     f"{{discovery: {{endpoints: ['{url}'], {keys}}}}}", said=OWN_TRUST

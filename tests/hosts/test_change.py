@@ -85,7 +85,7 @@ def test_a_member_that_does_not_start_with_a_new_release_gets_the_old_one_back(
 ) -> None:
     broken, before = tmp_path / "broken", site.file.read_text()
     broken.mkdir()
-    for program in etcd_of("3.5.35").iterdir():
+    for program in etcd_of("3.5.37").iterdir():
         # This program prints its version, but does not start, because its option `data-dir` has
         # another name.
         (broken / program.name).write_bytes(program.read_bytes().replace(b"data-dir", b"data-dix"))
@@ -93,7 +93,7 @@ def test_a_member_that_does_not_start_with_a_new_release_gets_the_old_one_back(
     running = {
         name: site.member(name).output_of("readlink /usr/local/bin/etcd") for name in states(site)
     }
-    failed = site.run("upgrade", "3.5.35", "--etcd-dir", str(broken), "--yes", code=6).stderr
+    failed = site.run("upgrade", "3.5.37", "--etcd-dir", str(broken), "--yes", code=6).stderr
     assert "did not start with the new configuration. The previous one was restored, and" in failed
     assert {
         name: site.member(name).output_of("readlink /usr/local/bin/etcd") for name in running
@@ -183,10 +183,10 @@ def test_impossible_changes_are_refused_before_anything_is_touched(
         and spare.read("/var/lib/etcd/letters.txt") == "dear diary"
     )
     two_away = site.run(
-        "upgrade", "3.7.3", "--etcd-dir", str(etcd_of("3.7.3")), "--yes", code=3
+        "upgrade", "3.7.5", "--etcd-dir", str(etcd_of("3.7.5")), "--yes", code=3
     ).stderr
     assert (
-        "cannot be changed to 3.7.3 in one step" in two_away and "Upgrade to 3.6 first" in two_away
+        "cannot be changed to 3.7.5 in one step" in two_away and "Upgrade to 3.6 first" in two_away
     )
     back = site.run(
         "upgrade", "3.4.23", "--etcd-dir", str(etcd_of("3.4.23")), "--yes", code=3
@@ -245,7 +245,7 @@ def holds_the_lock(site: Site) -> bool:
     not LONG,
     reason="runs only with ETCDPILOT_LONG=1",
 )
-@pytest.mark.parametrize("version", ["3.4.23", "3.7.3"])
+@pytest.mark.parametrize("version", ["3.4.23", "3.7.5"])
 def test_a_cluster_changes_to_https_and_back_during_writes(
     three_hosts: Lab, tmp_path: Path, version: str
 ) -> None:

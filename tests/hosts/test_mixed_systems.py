@@ -35,7 +35,7 @@ def test_the_whole_life_cycle_of_a_cluster_on_three_systems(three_hosts, tmp_pat
     assert "sudo-rs" in new.output_of("sudo --version 2>&1")
     assert new.output_of("readlink -f /usr/bin/timeout") == "/usr/bin/coreutils"
     site = Site(three_hosts, tmp_path)
-    site.init(*(f"admin@{host.address}" for host in hosts), etcd="3.5.35", bare=True)
+    site.init(*(f"admin@{host.address}" for host in hosts), etcd="3.5.37", bare=True)
 
     site.run("check", "hosts", code=None)  # the disk of a busy machine may be too slow
     assert not any(host.output_of("ss -Hlnt sport = 2379 or sport = 2380") for host in hosts)
@@ -43,7 +43,7 @@ def test_the_whole_life_cycle_of_a_cluster_on_three_systems(three_hosts, tmp_pat
     assert site.has_nothing_to_do() and not any(map(with_wrong_group, hosts))
     site.ctl("put", "kept", "before the backup")
 
-    newer = next(each for each in all_versions() if each.version == "3.6.16")
+    newer = next(each for each in all_versions() if each.version == "3.6.18")
     site.run("upgrade", newer.version, "--etcd-dir", str(newer.directory), "--yes", timeout=600)
     site.run("pki", "renew", "--yes", timeout=600)
     site.run("backup", "schedule", "--on-members", "--yes")
@@ -109,7 +109,7 @@ def test_the_recovery_of_a_password_leaves_no_temporary_etcd(lab, tmp_path, syst
     lab.clean(1)
     (host,) = lab.hosts
     boot_as(host, system)
-    site = Site(lab, tmp_path).init(etcd="3.5.35").edit(("mode: mutual", "mode: off   "))
+    site = Site(lab, tmp_path).init(etcd="3.5.37").edit(("mode: mutual", "mode: off   "))
     site.write(site.file.read_text() + "auth: {enabled: true}\n").apply()
     for name in ("root", "root.json"):
         (site.state / "passwords" / name).unlink()

@@ -150,7 +150,7 @@ def test_the_whole_life_cycle_on_unusual_hosts_with_a_read_only_usr(five_hosts, 
     site.run("member", "replace", "etcd-1", hosts[4].address, "--yes")
     site.run("member", "remove", "etcd-3", "--yes")
     site.run("restart", "--yes")
-    newer = next(each for each in all_versions() if each.version == "3.5.35")
+    newer = next(each for each in all_versions() if each.version == "3.5.37")
     site.run("upgrade", newer.version, "--etcd-dir", str(newer.directory), "--yes")
     site.run("pki", "renew", "--yes")
     site.run("pki", "rotate-ca", "--yes", timeout=600)
@@ -167,7 +167,7 @@ def test_the_whole_life_cycle_on_unusual_hosts_with_a_read_only_usr(five_hosts, 
     assert site.ctl("get", "kept", "--print-value-only") == "before the backup\n"
     assert site.healthy() and site.has_nothing_to_do()
     binary = hosts[0].output_of("readlink /opt/bin/etcd")
-    assert binary == "/opt/libexec/etcdpilot/etcd-3.5.35/etcd"
+    assert binary == "/opt/libexec/etcdpilot/etcd-3.5.37/etcd"
     installed = hosts[0].output_of(
         "ls -d /etc/etcd/* /etc/etcd/tls/* /etc/systemd/system/etcd*.[st]*[er] /opt/bin/*"
     )

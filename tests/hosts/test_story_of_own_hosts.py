@@ -31,7 +31,7 @@ from tests.support.etcd_archive import Release
 from tests.support.guides import Guide
 from tests.support.way_back import HEADING, printed_way_back
 
-FIRST_RELEASE = "3.5.35"
+FIRST_RELEASE = "3.5.37"
 
 
 @pytest.mark.timeout(1800)

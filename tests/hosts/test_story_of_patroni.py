@@ -62,7 +62,7 @@ def test_postgresql_outlives_a_restore_and_the_loss_of_etcds_majority(
     bring_programs([first, second, third, spare], etcd)
     office.share(Path(sys.base_prefix), ROOT, Path(sys.prefix), etcd.directory)
     in_the_lab = {f"10.0.1.{10 + place}": host.address for place, host in enumerate(lab.hosts)}
-    in_the_lab["3.6.16"] = f"{etcd.version}\n  source: {{directory: {etcd.directory}}}"
+    in_the_lab["3.6.18"] = f"{etcd.version}\n  source: {{directory: {etcd.directory}}}"
     operator = Operator(lab, office, Guide("use/patroni", in_the_lab))
     (tmp_path / "s3").mkdir()
     with lab.inside_host(office.name), s3_server(tmp_path / "s3") as server:

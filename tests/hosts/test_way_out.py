@@ -96,9 +96,9 @@ def test_a_tutorial_cluster_reaches_3_6_with_all_its_keys(
         assert site.run_and_kill("after:12", *upgrade).returncode == KILLED
         site.delete_locks()
         stopped = site.run(*upgrade, code=3, timeout=900)
-        assert releases_of(site) == {"3.5.35"} and "3.6" not in site.file.read_text()
+        assert releases_of(site) == {"3.5.37"} and "3.6" not in site.file.read_text()
         assert keys_in(site.run("kv", "export", "--api", "v2").stdout) == V2_KEYS
         follow(site, stopped.stderr)
-    assert releases_of(site) == {"3.6.16"}
+    assert releases_of(site) == {"3.6.18"}
     assert keys_in(site.run("kv", "export").stdout).items() >= V2_KEYS.items()
     assert site.healthy() and site.has_nothing_to_do()

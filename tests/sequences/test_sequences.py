@@ -20,13 +20,13 @@ from lab.support.extent import LONG, some
 FOUND = sorted((Path(__file__).parent / "found").glob("*.txt"))
 SHORT = {
     "a change that is interrupted is finished by the same command": """\
-etcd 3.5.35
+etcd 3.5.37
 members 3
 member add etcd-3
   before step 5: kill controller
 """,
     "members that die while options change are started again": """\
-etcd 3.6.16
+etcd 3.6.18
 members 3
 set auto-compaction-retention 2h
   before step 3: kill etcd-1
@@ -76,7 +76,7 @@ def test_a_failure_is_shortened_to_the_command_and_the_fault_that_cause_it() -> 
     from lab.generators.sequences.running import Run
 
     long = Sequence.parse("""\
-etcd 3.5.35
+etcd 3.5.37
 members 3
 restart
   in step 2 + 50 ms: kill etcd-1
@@ -95,6 +95,6 @@ defrag
     short = minimize(long, breaks, 100)
     assert (
         str(short)
-        == "etcd 3.5.35\nmembers 3\nmember add etcd-3\n  before step 4: kill controller\n"
+        == "etcd 3.5.37\nmembers 3\nmember add etcd-3\n  before step 4: kill controller\n"
     )
     assert short.commands[0].faults[0].moment == Moment("before", 4)

@@ -14,7 +14,7 @@ SEQUENCES = {
             auth=True,
             consumers=True,
             members=3,
-            release="3.5.35",
+            release="3.5.37",
             selection="--state",
         ),
         (
@@ -36,7 +36,7 @@ SEQUENCES = {
             tls="own",
             consumers=True,
             members=1,
-            release="3.5.35",
+            release="3.5.37",
             selection="directory",
         ),
         (
@@ -53,7 +53,7 @@ SEQUENCES = {
     ),
     "the quorum needs a leaving member with an expired certificate": Sequence(
         Variant(
-            origin="adopted", tls="own", consumers=True, members=3, release="3.5.35", selection="-f"
+            origin="adopted", tls="own", consumers=True, members=3, release="3.5.37", selection="-f"
         ),
         (
             Action("return", pick=8),
@@ -68,7 +68,7 @@ SEQUENCES = {
         hosts_return=True,
     ),
     "a second machine lacks the snapshot of a recovery": Sequence(
-        Variant(origin="built", tls="off", members=5, release="3.5.35", selection="directory"),
+        Variant(origin="built", tls="off", members=5, release="3.5.37", selection="directory"),
         (
             Action("damage", pick=2),
             Action("lose", pick=3),
@@ -83,7 +83,7 @@ SEQUENCES = {
         hosts_return=True,
     ),
     "the database fills while data moves": Sequence(
-        Variant(origin="built", tls="own", members=5, release="3.5.35", selection="directory"),
+        Variant(origin="built", tls="own", members=5, release="3.5.37", selection="directory"),
         (
             Action("edit data", pick=36, killed_at=25),
             Action("fill", pick=36),
@@ -92,7 +92,7 @@ SEQUENCES = {
         hosts_return=False,
     ),
     "a member is damaged during a recovery": Sequence(
-        Variant(origin="built", tls="off", members=3, release="3.6.16", selection="--state"),
+        Variant(origin="built", tls="off", members=3, release="3.6.18", selection="--state"),
         (
             Action("lose", pick=31),
             Action("wipe", pick=32),
@@ -116,7 +116,7 @@ def test_successors_with_their_names_do_not_hide_the_writes_of_returned_members(
         site,
         Sequence(
             Variant(
-                origin="adopted", tls="off", members=3, release="3.5.35", selection="directory"
+                origin="adopted", tls="off", members=3, release="3.5.37", selection="directory"
             ),
             (
                 Action("stop", pick=2),
@@ -135,7 +135,7 @@ def test_successors_with_their_names_do_not_hide_the_writes_of_returned_members(
 
 
 def test_a_serving_cluster_whose_ca_key_is_lost_gets_a_new_ca(site):
-    variant = Variant(origin="adopted", tls="own", members=3, release="3.6.16", selection="-f")
+    variant = Variant(origin="adopted", tls="own", members=3, release="3.6.18", selection="-f")
     actions = (
         Action("lose", pick=5),
         Action("adopt", pick=48, then="advice"),

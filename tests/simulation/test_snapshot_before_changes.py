@@ -22,7 +22,7 @@ def test_the_snapshot_before_an_upgrade_reaches_each_store_that_works(begin, in_
         stores.pop(0).touch()
     with site.editing() as document:
         document["backup"]["copy"] = {"store": str(site.home / "second")}
-    upgrade = "upgrade 3.5.36" + ("" if in_pods else f" --etcd-dir {site.root}/etcd/3.5.36")
+    upgrade = "upgrade 3.5.38" + ("" if in_pods else f" --etcd-dir {site.root}/etcd/3.5.38")
     said = must(user, upgrade, HostFailed.exit_code if in_pods and not stores else 0)
     assert ("instead" in said) is (works != "both")
     for store in stores:

@@ -17,7 +17,7 @@ TIMED_OUT = 124
         "member replace etcd-2 192.0.2.13",
         "member remove etcd-2",
         "migrate --to 192.0.2.13 --to 192.0.2.14 --to 192.0.2.15",
-        "upgrade 3.5.36 --etcd-dir {etcd}/3.5.36",
+        "upgrade 3.5.38 --etcd-dir {etcd}/3.5.38",
         "pki rotate-ca",
         "restore latest",
     ],

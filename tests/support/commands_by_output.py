@@ -84,7 +84,7 @@ SIMULATED = {
     "status": ("status",),
     "undo": ("restore latest", "undo --list"),
     "up": ("down", "up"),
-    "upgrade": ("upgrade 3.5.36 --etcd-dir {etcd}/3.5.36",),
+    "upgrade": ("upgrade 3.5.38 --etcd-dir {etcd}/3.5.38",),
     "upkeep accept": ("!edit_option", "upkeep run --only doctor", "upkeep accept TOOL-002"),
     "upkeep run": ("upkeep run --only backup",),
     "upkeep status": ("upkeep status",),

@@ -12,7 +12,7 @@ ETCD_3_1, ETCD_3_2, ETCD_3_3 = OLD_RELEASES = tuple(
     for release in ("3.1.16", "3.2.21", "3.3.15")
 )
 LATER = {each.version: each for each in all_versions()}
-ON_THE_WAY = ("3.4.23", "3.5.35", "3.6.16")
+ON_THE_WAY = ("3.4.23", "3.5.37", "3.6.18")
 needs_old_releases = pytest.mark.skipif(
     not all(each.directory.exists() for each in OLD_RELEASES) or not LATER.keys() >= {*ON_THE_WAY},
     reason="needs etcd 3.1 to 3.6: run lab/bin/binaries --tools",
@@ -21,5 +21,5 @@ needs_old_releases = pytest.mark.skipif(
 
 def all_directories() -> list[str]:
     """The options of `upgrade`: one for each old release, and one for the folder of all others."""
-    places = (ETCD_3_2.directory, ETCD_3_3.directory, LATER["3.6.16"].directory.parent)
+    places = (ETCD_3_2.directory, ETCD_3_3.directory, LATER["3.6.18"].directory.parent)
     return [word for place in places for word in ("--etcd-dir", str(place))]

@@ -63,7 +63,7 @@ ENTRIES = tuple(entry(number) for number in range(1, 6))  # some tests use five 
 def status(number: int, **changes: Any) -> MemberStatus:
     made = MemberStatus(
         header=Header(CLUSTER_ID, number, 5000, 3),
-        version="3.6.17",
+        version="3.6.18",
         db_size=20 * MIB,
         db_size_in_use=15 * MIB,
         leader=1,
@@ -162,7 +162,7 @@ HOST = HostObservation(
     machine=MACHINE,
     files=(),
     certificates=(),
-    binary=Known(Version(3, 6, 17)),
+    binary=Known(Version(3, 6, 18)),
     service=SERVICE,
     process=PROCESS,
     data=DataObservation(True, True, False, 9000),

@@ -69,7 +69,7 @@ spec:
                 type: object
                 properties:
                   version:
-                    description: Release, such as 3.5.35.
+                    description: Release, such as 3.5.37.
                     type: string
                     nullable: true
                   options:
@@ -106,7 +106,7 @@ spec:
                     type: object
                     properties:
                       image:
-                        description: 'Repository of etcd''s image, whose tags are like v3.6.16. For other tags, write the
+                        description: 'Repository of etcd''s image, whose tags are like v3.6.18. For other tags, write the
                           whole name with {version} in it. Default: gcr.io/etcd-development/etcd.'
                         x-kubernetes-preserve-unknown-fields: true
                         maxProperties: 0

@@ -13,7 +13,7 @@ from lab.hosts.installations.container_images import image_name
 from lab.hosts.network import node_of
 from lab.hosts.perimeter import public_address
 
-RELEASES = ("3.4.23", "3.5.35", "3.6.16", "3.7.3")
+RELEASES = ("3.4.23", "3.5.37", "3.6.18", "3.7.5")
 UNIT = "/etc/systemd/system/etcd.service"
 VENDOR_UNIT = "/usr/lib/systemd/system/etcd.service"
 DROP_IN = "/etc/systemd/system/etcd.service.d/override.conf"

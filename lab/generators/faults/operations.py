@@ -11,7 +11,7 @@ from lab.hosts.site import Site
 
 Words = tuple[str, ...]
 THREE = ("etcd-0", "etcd-1", "etcd-2")
-EVERY = ("3.5.30", "3.4.23", "3.7.3", "3.6.16")  # half of the runs use the first one
+EVERY = ("3.5.30", "3.4.23", "3.7.5", "3.6.18")  # half of the runs use the first one
 APPLY = ("apply", "--yes")
 
 
@@ -182,8 +182,8 @@ OPERATIONS = (
         hosts=3,
     ),
     Operation("upgrade 3.4.23 to 3.5.30", to_version("3.5.30"), versions=("3.4.23",), hosts=3),
-    Operation("downgrade 3.6.16 to 3.5.35", to_version("3.5.35"), versions=("3.6.16",), hosts=3),
-    Operation("downgrade 3.7.3 to 3.6.16", to_version("3.6.16"), versions=("3.7.3",), hosts=3),
+    Operation("downgrade 3.6.18 to 3.5.37", to_version("3.5.37"), versions=("3.6.18",), hosts=3),
+    Operation("downgrade 3.7.5 to 3.6.18", to_version("3.6.18"), versions=("3.7.5",), hosts=3),
 )
 
 

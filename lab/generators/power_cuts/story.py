@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from lab.generators.power_cuts.image import ADDRESS, MOUNTS
 from lab.hosts.etcd_binaries import etcd_folder
 
-OLDER, NEWER = etcd_folder() / "3.5.35", etcd_folder() / "3.6.16"
+OLDER, NEWER = etcd_folder() / "3.5.37", etcd_folder() / "3.6.18"
 SITE, STORE, DATA = MOUNTS["site"], MOUNTS["store"], MOUNTS["data"]
 STATE = ".etcdpilot/prod"
 CONFIRMED = "--yes --yes-i-mean prod"

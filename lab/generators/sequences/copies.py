@@ -1,6 +1,6 @@
 """Runs a sequence in which the copies of the data disagree, or the cluster file has drafts.
 
-    etcd 3.5.35
+    etcd 3.5.37
     members 3
     stop etcd-0
     write

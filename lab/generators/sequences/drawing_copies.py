@@ -7,7 +7,7 @@ from random import Random
 
 from lab.generators.sequences.sequence import Command, Sequence, Variant
 
-RELEASES = ("3.5.30", "3.5.35", "3.6.16")
+RELEASES = ("3.5.30", "3.5.37", "3.6.18")
 REPAIR = "type repair --yes"
 WITHOUT_CONSENT = ("type apply --yes", "type up", "type restart --yes")
 

@@ -1,12 +1,12 @@
 """A sequence of commands and faults, as values and as text.
 
-    etcd 3.5.35
+    etcd 3.5.37
     members 3
     with auth
     member add etcd-3
       before step 2: kill etcd-1
       at 300 ms: suspend etcd-0 2000 ms
-    upgrade 3.6.16
+    upgrade 3.6.18
       in step 4 + 50 ms: kill controller
 
 The first lines describe the cluster. `with auth`, `without tls` and `adopted LAYOUT` are optional.
@@ -30,12 +30,12 @@ MOST_MEMBERS = 6
 # The releases to which a cluster can change from each release: newer ones, and older ones if etcd
 # supports the downgrade.
 NEXT_RELEASES: dict[str, Words] = {
-    "3.4.23": ("3.5.30", "3.5.35"),
-    "3.5.16": ("3.5.35",),
-    "3.5.30": ("3.5.35",),  # before 3.6, a cluster must run 3.5.32 or newer
-    "3.5.35": ("3.6.16",),
-    "3.6.16": ("3.7.3", "3.5.35"),
-    "3.7.3": ("3.6.16",),
+    "3.4.23": ("3.5.30", "3.5.37"),
+    "3.5.16": ("3.5.37",),
+    "3.5.30": ("3.5.37",),  # before 3.6, a cluster must run 3.5.32 or newer
+    "3.5.37": ("3.6.18",),
+    "3.6.18": ("3.7.5", "3.5.37"),
+    "3.7.5": ("3.6.18",),
 }
 
 

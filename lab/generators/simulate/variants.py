@@ -4,7 +4,8 @@ import random
 from copy import replace
 from dataclasses import dataclass
 
-OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.35", "3.5.36", "3.6.16", "3.6.17")
+# The recommended releases, which get no warning, and the next patch of each.
+OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.37", "3.5.38", "3.6.18", "3.6.19")
 BEFORE_3_5 = ("3.1.20", "3.2.32", "3.3.27", "3.4.45")
 HOSTS = tuple(f"192.0.2.{number}" for number in range(10, 30))
 PATRONI_HOST = "192.0.2.100"

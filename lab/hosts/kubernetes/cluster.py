@@ -26,7 +26,7 @@ PATIENCE = 300
 # There is no load balancer. Instead, this name is in /etc/hosts of each node.
 API = "api"
 # This kubeadm uses etcd 3.6. Its options also fit 3.5.30, which is there without a Go compiler.
-_ETCD = ("3.6.16", "3.5.30")
+_ETCD = ("3.6.18", "3.5.30")
 
 _KUBEADM = "kubeadm.k8s.io/v1beta4"
 _KUBELET = {

@@ -32,8 +32,8 @@ from lab.support.programs import LabError
 # The purpose of a lab that `lab/bin/pods up` keeps running.
 KEPT = "pods"
 # The first one of a minor version that this machine has is used.
-_RELEASES = ("3.5.35", "3.5.30", "3.6.16")
-_ON_DEMAND = ("3.4.23", "3.7.3")
+_RELEASES = ("3.5.37", "3.5.30", "3.6.18")
+_ON_DEMAND = ("3.4.23", "3.7.5")
 # On a busy machine, the only controller manager would lose its own election, and end.
 _ALONE = {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
 
@@ -124,7 +124,7 @@ class Playground:
         self._load(pod_images.of_etcd(etcd_folder() / self.release("3.5"), with_shell=True))
 
     def release(self, minor: str) -> str:
-        """The release of etcd that the nodes have an image of, such as 3.5.35 for `3.5`."""
+        """The release of etcd that the nodes have an image of, such as 3.5.37 for `3.5`."""
         for release in _present():
             if release.startswith(f"{minor}."):
                 return release

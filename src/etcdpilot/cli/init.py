@@ -59,8 +59,6 @@ def init(
         release = completed(etcd_version) if etcd_version else str(NEWEST[0])
         text = pods_file(namespace, name=name, version=release, context=context, image=image)
         click.echo(text, nl=False)
-        if not etcd_version:
-            warn(*untested_release_warnings(NEWEST[0]))
         return
     if context or image:
         raise click.UsageError("--context and --etcd-image need --namespace.")
@@ -73,8 +71,6 @@ def init(
     text = init_file(hosts, name=name, version=version, etcd_dir=etcd_dir, **login)
     click.echo(text, nl=False)
     warn(*size_warnings(len(hosts)))
-    if not (etcd_version or etcd_dir):
-        warn(*untested_release_warnings(Version.parse(version)))
 
 
 def size_warnings(members: int) -> list[str]:
@@ -88,19 +84,6 @@ def size_warnings(members: int) -> list[str]:
         failures = plural(members // 2 - 1, "failure")
         return [f"{members} members tolerate {failures}, as {members - 1} do. Use an odd number."]
     return []
-
-
-def untested_release_warnings(chosen: Version) -> list[str]:
-    """Say so if the release that `init` has chosen is newer than the tested one of its line."""
-    from etcdpilot.model.etcd.releases import TESTED
-
-    tested = TESTED.get(chosen.line)
-    if tested is None or chosen <= tested:
-        return []
-    return [
-        f"The cluster file uses etcd {chosen}, which has the newest fixes. etcdpilot was tested "
-        f"with {tested}. To use that, add: --etcd-version {tested}"
-    ]
 
 
 def release_for(etcd_dir: str) -> Version:

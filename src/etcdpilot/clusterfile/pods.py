@@ -133,7 +133,7 @@ class PodsSection(Section):
         "Default: $KUBECONFIG, ~/.kube/config, or in a pod its service account."
     )
     image: Annotated[str, AfterValidator(etcd_image)] | None = optional(
-        "Repository of etcd's image, whose tags are like v3.6.16. For other tags, write the whole name with "
+        "Repository of etcd's image, whose tags are like v3.6.18. For other tags, write the whole name with "
         "{version} in it.",
         pods.OFFICIAL_IMAGE,
     )

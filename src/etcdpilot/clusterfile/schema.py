@@ -154,7 +154,7 @@ WatchSeconds = Annotated[float, BeforeValidator(parse_watch), WithJsonSchema({"t
 class EtcdSection(Section):
     """Release and options of etcd."""
 
-    version: VersionText | None = optional("Release, such as 3.5.35.")
+    version: VersionText | None = optional("Release, such as 3.5.37.")
     source: Annotated[SourceSection, AS_CHOICE] | None = None
     options: dict[str, OptionValue] | None = optional(
         "etcd's own options, without the leading dashes."

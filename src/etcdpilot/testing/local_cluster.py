@@ -45,7 +45,7 @@ class Member(Struct, frozen=True):
 class LocalCluster:
     """A cluster on this machine: `with LocalCluster() as cluster:`
 
-    `etcd` is a release, such as "3.6.16", or the path of a binary. Methods that take a member also
+    `etcd` is a release, such as "3.6.18", or the path of a binary. Methods that take a member also
     take its name, in its place or as `name=`. Every method blocks until it is complete. In an
     async test, write `await asyncio.to_thread(cluster.restart, member)`.
     """

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 KEEP = "Do not reset etcd_cluster between tests: keys last from test to test."
 REQUIRE = "Let tests fail, instead of skipping them, if there is no etcd for them."
-RELEASE = "Release of etcd for the fixtures, such as 3.6.16, or the path of a binary."
+RELEASE = "Release of etcd for the fixtures, such as 3.6.18, or the path of a binary."
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -21,7 +21,7 @@ FULL = yaml.safe_load(f"""
 token: a
 member-list: [{{name: a, zone: b, options: {{log-outputs: [stderr]}}, extra-names: [c.example.com]}}]
 etcd:
-  version: v3.5.35
+  version: v3.5.37
   watch-after-change: 1s
   options: {{quota-backend-bytes: 8589934592, experimental-initial-corrupt-check: true}}
 hosts:
@@ -74,7 +74,7 @@ auth:
   users: [{{name: a, roles: [a], login: password}}]
 consumers: [{{program: other, name: a, etcd-user: a, secret: a, workloads: [deployment/a]}}]
 """)
-PLAIN = {"members": 3, "etcd": {"version": "3.6.16"}}
+PLAIN = {"members": 3, "etcd": {"version": "3.6.18"}}
 SECRETS = {"server": "a", "peer": "b", "operator": "c", "clients": ["d"]}
 VALUES = (None, True, False, 0, 12, 1.5, "12", "Yes", "", KEY, [], {})
 WRONG = {

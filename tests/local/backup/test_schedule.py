@@ -107,7 +107,7 @@ def left_after_a_run(folder: Path, settings: dict, hours_ago: list[float]) -> li
     etcdctl.write_text(f'#!/bin/sh\ncase "$*" in *save*) cp {database} new;; *) {status};; esac\n')
     etcdctl.chmod(0o755)
     members = [{"name": "a", "host": "192.0.2.1"}]
-    document = {"name": "prod", "etcd": {"version": "3.5.35"}, "members": members}
+    document = {"name": "prod", "etcd": {"version": "3.5.37"}, "members": members}
     spec = load(json.dumps(document | ({"backup": settings} if settings else {}))).spec
     *_, keep, name = member_job(spec, spec.members[0]).command[:5]
     directory = folder / "there"

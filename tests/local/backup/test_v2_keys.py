@@ -23,7 +23,7 @@ THERE = {each.version: each.directory for each in all_versions()}
 pytestmark = [
     pytest.mark.local,
     pytest.mark.timeout(600),
-    pytest.mark.skipif(not THERE.keys() >= {"3.5.35", "3.6.16"}, reason="run lab/bin/binaries"),
+    pytest.mark.skipif(not THERE.keys() >= {"3.5.37", "3.6.18"}, reason="run lab/bin/binaries"),
 ]
 LISTED = {"/app/a b?": "1 & 2=ü\n", "/app/empty": "", "/locks/mine": "held"}
 HIDDEN = {"/_top/key": "3", "/app/_<secret>": "4"}
@@ -35,7 +35,7 @@ def cluster(tmp_path: Path):
     """One member with v2 keys. Some are in a raft snapshot, the others only in the WAL."""
     here = Cluster.at(tmp_path)
     try:
-        here.begin_with(1, "--etcd-dir", str(THERE["3.5.35"] / "etcd"), "--no-tls")
+        here.begin_with(1, "--etcd-dir", str(THERE["3.5.37"] / "etcd"), "--no-tls")
         text = set_option(here.file.read_text(), "enable-v2", "true")
         here.file.write_text(set_option(text, "snapshot-count", "5"))
         here.run("apply", "--yes")
@@ -62,7 +62,7 @@ def exported(cluster: Cluster, *more: str) -> str:
 
 
 def upgrade(cluster: Cluster, *more: str, code: int = 0) -> str:
-    words = ("upgrade", "3.6", "--etcd-dir", str(THERE["3.6.16"]), "--yes", *more)
+    words = ("upgrade", "3.6", "--etcd-dir", str(THERE["3.6.18"]), "--yes", *more)
     ended = cluster.run(*words, code=code, patience=300)
     return ended.out + ended.err
 
@@ -159,7 +159,7 @@ def test_the_v2_store_is_deleted_only_on_request_and_only_with_a_copy(cluster: C
     for line in copying:
         in_shell(cluster, line)
     assert "v3 does not have the value of 1 v2 key" in in_shell(cluster, f"{dropping} --yes")
-    assert cluster.rows()["etcd-0"]["version"] == "3.6.16"
+    assert cluster.rows()["etcd-0"]["version"] == "3.6.18"
     assert keys_in(cluster.run("kv", "export", "/").out) == KEYS
     assert any("after the export" in each.read_text() for each in cluster.state.rglob("*.v2.jsonl"))
     cluster.assert_healthy_and_unchanged("etcd-0")
@@ -168,13 +168,13 @@ def test_the_v2_store_is_deleted_only_on_request_and_only_with_a_copy(cluster: C
 @only_long
 def test_the_same_command_finishes_the_deletion_after_a_kill_at_every_step(cluster: Cluster):
     cluster.run("kv", "import", "-", stdin=exported(cluster))
-    words = ("upgrade", "3.6", "--etcd-dir", str(THERE["3.6.16"]), "--drop-v2", "--yes")
+    words = ("upgrade", "3.6", "--etcd-dir", str(THERE["3.6.18"]), "--drop-v2", "--yes")
     moments = ("after:3+0.05", "before:4", *(f"after:{line}" for line in range(1, 40, 2)))
     ended = next(
         each for moment in moments if (each := cluster.run_and_kill(moment, *words)).code != KILLED
     )
     assert ended.code == 0, ended.err
-    assert cluster.rows()["etcd-0"]["version"] == "3.6.16"
+    assert cluster.rows()["etcd-0"]["version"] == "3.6.18"
     assert keys_in(cluster.run("kv", "export", "/").out) == KEYS
 
 
@@ -201,7 +201,7 @@ def test_users_of_the_v2_api_are_exported_and_deleted_with_the_password_of_root(
     export = exported(cluster)
     assert "root" in cluster.run("kv", "import", "-", stdin=export).err
     assert "and 1 user from the v2 store" in upgrade(cluster, "--drop-v2")
-    assert cluster.rows()["etcd-0"]["version"] == "3.6.16"
+    assert cluster.rows()["etcd-0"]["version"] == "3.6.18"
 
 
 def test_a_recovery_drops_no_v2_key_unasked_unless_it_exports_them(cluster: Cluster):

@@ -18,14 +18,14 @@ from lab.support.local.changing import Cluster, reserve_port_pairs
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
 
 REFUSED = 3
-OLDER = next((each for each in all_versions() if each.version == "3.5.35"), None)
-NEWER = next((each for each in all_versions() if each.version == "3.6.16"), None)
+OLDER = next((each for each in all_versions() if each.version == "3.5.37"), None)
+NEWER = next((each for each in all_versions() if each.version == "3.6.18"), None)
 
 CHANGES = {
     "add": ("member", "add", "etcd-3"),
     "remove": ("member", "remove", "etcd-2"),
     "replace": ("member", "replace", "etcd-1", "--allow-reduced-redundancy"),
-    "upgrade": ("upgrade", "3.6.16", "--etcd-dir", str(NEWER.directory) if NEWER else ""),
+    "upgrade": ("upgrade", "3.6.18", "--etcd-dir", str(NEWER.directory) if NEWER else ""),
     "restart": ("restart",),
     "defrag": ("defrag", "--all"),
     "renew certificates": ("pki", "renew"),
@@ -37,7 +37,7 @@ CHANGES = {
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if OLDER is None or NEWER is None:
-        pytest.skip("etcd 3.5.35 and 3.6.16 are not on this machine; lab/bin/binaries brings them")
+        pytest.skip("etcd 3.5.37 and 3.6.18 are not on this machine; lab/bin/binaries brings them")
     here = Cluster.at(tmp_path_factory.mktemp("declining"))
     here.begin_with(3, "--etcd-dir", str(OLDER.directory / "etcd"))
     here.run("backup", "save", "kept.db")
@@ -119,7 +119,7 @@ def test_declining_a_first_apply_leaves_nothing_but_the_cluster_file(
     new = Cluster.at(tmp_path)
     ports = reserve_port_pairs()
     new.path.joinpath("cluster.yaml").write_text(
-        f"name: other\netcd: {{version: 3.5.35, source: {{directory: {OLDER.directory}}}}}\nhosts: {{kind: local}}\nmembers:\n"
+        f"name: other\netcd: {{version: 3.5.37, source: {{directory: {OLDER.directory}}}}}\nhosts: {{kind: local}}\nmembers:\n"
         + "".join(
             f"  - {{name: etcd-{each}, client-port: {ports[each][0]}, peer-port: {ports[each][1]}}}\n"
             for each in range(3)
@@ -132,7 +132,7 @@ def test_declining_a_first_apply_leaves_nothing_but_the_cluster_file(
 def test_up_and_apply_after_a_declined_change_have_nothing_to_do(cluster: Cluster):
     assert NEWER is not None
     answer_no(cluster, "member", "remove", "etcd-2")
-    cluster.run("upgrade", "3.6.16", "--etcd-dir", str(NEWER.directory), code=REFUSED)
+    cluster.run("upgrade", "3.6.18", "--etcd-dir", str(NEWER.directory), code=REFUSED)
     assert "Nothing to do" in cluster.run("up").out
     assert "Nothing to do" in cluster.run("apply", "--yes").out
     assert cluster.states() == dict.fromkeys(("etcd-0", "etcd-1", "etcd-2"), "voting")

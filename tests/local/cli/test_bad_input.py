@@ -207,7 +207,7 @@ def up_already(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Folder]:
             "is not an option of etcd",
         ),
         (
-            HEAD + "etcd: {version: 3.6.14, source: found, options: {enable-v2: true}}\n" + MEMBER,
+            HEAD + "etcd: {version: 3.6.18, source: found, options: {enable-v2: true}}\n" + MEMBER,
             "removed in etcd 3.6",
         ),
         (

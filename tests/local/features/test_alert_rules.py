@@ -41,7 +41,7 @@ HEALTHY: Mapping[str, str] = {
     "up": always(1),
     "etcd_server_has_leader": always(1),
     "etcd_server_is_learner": always(0),
-    'etcd_server_version server_version="3.6.16"': always(1),
+    'etcd_server_version server_version="3.6.18"': always(1),
     "etcd_server_leader_changes_seen_total": always(1),
     "process_start_time_seconds": always(100),
     "etcd_disk_backend_defrag_duration_seconds_count": always(0),
@@ -130,7 +130,7 @@ FAULTS = (
         "23h",
         "25h",
         {
-            'etcd_server_version server_version="3.6.16"': "_",
+            'etcd_server_version server_version="3.6.18"': "_",
             'etcd_server_version server_version="3.5.30"': always(1),
         },
         member="",

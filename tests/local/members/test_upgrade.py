@@ -18,7 +18,7 @@ from tests.local.advice import in_shell, suggested
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(400)]
 THERE = {each.version: each.directory for each in all_versions()}
-RELEASES = ("3.4.23", "3.5.30", "3.5.35", "3.6.16", "3.7.3")
+RELEASES = ("3.4.23", "3.5.30", "3.5.37", "3.6.18", "3.7.5")
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 long_form = pytest.mark.skipif(
     not LONG,
@@ -59,20 +59,20 @@ def test_upgrades_through_the_minor_releases_succeed_during_writes_and_skipping_
         if LONG:
             upgrade(cluster, "3.5.30")
             assert versions(cluster) == {"3.5.30"}
-        two_away = upgrade(cluster, "3.7.3", code=3).err
+        two_away = upgrade(cluster, "3.7.5", code=3).err
         assert (
-            "cannot be changed to 3.7.3 in one step" in two_away
+            "cannot be changed to 3.7.5 in one step" in two_away
             and "Upgrade to 3.6 first" in two_away
         )
-        too_early = upgrade(cluster, "3.6.16", code=3).err
+        too_early = upgrade(cluster, "3.6.18", code=3).err
         assert (
-            "cannot be upgraded to 3.6.16 yet" in too_early
+            "cannot be upgraded to 3.6.18 yet" in too_early
             and f"etcdpilot upgrade {RECOMMENDED[3, 5]}" in too_early
         )
-        upgrade(cluster, "3.5.35")
-        upgrade(cluster, "3.6.16")
-        upgrade(cluster, "3.7.3")
-    assert versions(cluster) == {"3.7.3"}
+        upgrade(cluster, "3.5.37")
+        upgrade(cluster, "3.6.18")
+        upgrade(cluster, "3.7.5")
+    assert versions(cluster) == {"3.7.5"}
     assert had_quorum(seen)
     cluster.assert_healthy_and_unchanged(*NAMES)
     assert len(list((cluster.state / "backups").rglob("*.db"))) >= (4 if LONG else 3), (
@@ -83,40 +83,40 @@ def test_upgrades_through_the_minor_releases_succeed_during_writes_and_skipping_
 def test_an_interrupted_upgrade_is_finished_by_the_same_command(
     cluster: Cluster,
 ):
-    require("3.5.35", "3.6.16", "3.7.3")
-    began_with(cluster, "3.5.35")
+    require("3.5.37", "3.6.18", "3.7.5")
+    began_with(cluster, "3.5.37")
     # The first steps are a backup, a check, files, and a restart. Then the command is killed, and
-    # also a member that still runs 3.5.35.
+    # also a member that still runs 3.5.37.
     assert (
         cluster.run_and_kill(
-            "after:8", "upgrade", "3.6.16", "--etcd-dir", str(THERE["3.6.16"]), "--yes"
+            "after:8", "upgrade", "3.6.18", "--etcd-dir", str(THERE["3.6.18"]), "--yes"
         ).code
         == KILLED
     )
-    assert versions(cluster) == {"3.5.35", "3.6.16"}
-    cluster.kill(next(name for name, row in cluster.rows().items() if row["version"] == "3.5.35"))
-    upgrade(cluster, "3.6.16")
-    assert versions(cluster) == {"3.6.16"}
+    assert versions(cluster) == {"3.5.37", "3.6.18"}
+    cluster.kill(next(name for name, row in cluster.rows().items() if row["version"] == "3.5.37"))
+    upgrade(cluster, "3.6.18")
+    assert versions(cluster) == {"3.6.18"}
     cluster.assert_healthy_and_unchanged(*NAMES)
     if LONG:
         cluster.run("down")
-        upgrade(cluster, "3.7.3")
-        assert versions(cluster) == {"3.7.3"}
+        upgrade(cluster, "3.7.5")
+        assert versions(cluster) == {"3.7.5"}
         cluster.assert_healthy_and_unchanged(*NAMES)
 
 
 @long_form
 def test_a_downgrade_is_refused_where_etcd_does_not_support_it(cluster: Cluster):
     require(*RELEASES)
-    began_with(cluster, "3.7.3")
+    began_with(cluster, "3.7.5")
     with cluster.under_load():
-        two_back = upgrade(cluster, "3.5.35", code=3).err
-        assert "cannot be changed to 3.5.35 in one step" in two_back
-        upgrade(cluster, "3.6.16")
-        upgrade(cluster, "3.5.35")
+        two_back = upgrade(cluster, "3.5.37", code=3).err
+        assert "cannot be changed to 3.5.37 in one step" in two_back
+        upgrade(cluster, "3.6.18")
+        upgrade(cluster, "3.5.37")
         no_further = upgrade(cluster, "3.4.23", code=3).err
         assert "cannot be downgraded to 3.4.23" in no_further
-    assert versions(cluster) == {"3.5.35"}
+    assert versions(cluster) == {"3.5.37"}
     cluster.assert_healthy_and_unchanged(*NAMES)
 
 
@@ -169,19 +169,19 @@ def follow_advice_about_v2_data(cluster: Cluster, said: str) -> None:
 @pytest.mark.parametrize("is_edited", [False, True])
 @only_long
 def test_an_upgrade_to_3_6_says_how_to_remove_keys_of_the_v2_api(cluster: Cluster, is_edited):
-    require("3.5.35", "3.6.16")
-    cluster.begin_with(1, "--etcd-dir", str(THERE["3.5.35"] / "etcd"))
+    require("3.5.37", "3.6.18")
+    cluster.begin_with(1, "--etcd-dir", str(THERE["3.5.37"] / "etcd"))
     options(cluster, "enable-v2: true")
     assert v2(cluster, "PUT", "seeded", "yes") == 201
     options(cluster)
     if is_edited:
-        cluster.edit("3.5.35", "3.6.16")
+        cluster.edit("3.5.37", "3.6.18")
     before = cluster.file.read_text()
-    said = upgrade(cluster, "3.6.16", code=6).err
+    said = upgrade(cluster, "3.6.18", code=6).err
     assert "still has data of the v2 API" in said
-    assert cluster.file.read_text() == before and versions(cluster) == {"3.5.35"}
+    assert cluster.file.read_text() == before and versions(cluster) == {"3.5.37"}
     follow_advice_about_v2_data(cluster, said)
-    assert versions(cluster) == {"3.6.16"} and "yes" in cluster.run("kv", "get", "/seeded").out
+    assert versions(cluster) == {"3.6.18"} and "yes" in cluster.run("kv", "get", "/seeded").out
     cluster.assert_healthy_and_unchanged("etcd-0")
 
 
@@ -190,19 +190,19 @@ def test_an_upgrade_to_3_6_waits_until_the_stored_membership_is_correct(
     cluster: Cluster,
 ):
     """3.5.1 does not store that a learner was promoted. With 3.6, it would be a learner again."""
-    require("3.5.1", "3.5.35", "3.6.16")
+    require("3.5.1", "3.5.37", "3.6.18")
     cluster.begin_with(1, "--etcd-dir", str(THERE["3.5.1"] / "etcd"))
     cluster.add(1)
     cluster.add(2)
-    upgrade(cluster, "3.5.35")
-    refused = upgrade(cluster, "3.6.16", code=6).err
+    upgrade(cluster, "3.5.37")
+    refused = upgrade(cluster, "3.6.18", code=6).err
     assert "is a learner in it" in refused and "etcdpilot restart" in refused
     assert "--member" not in refused, "restarting only the member with this disk does not help"
-    assert versions(cluster) == {"3.5.35"}
+    assert versions(cluster) == {"3.5.37"}
     cluster.run("restart", "--yes")
-    assert versions(cluster) == {"3.5.35"}, (
+    assert versions(cluster) == {"3.5.37"}, (
         "the cluster file wants 3.6 already, but a restart does not upgrade"
     )
-    upgrade(cluster, "3.6.16")
-    assert versions(cluster) == {"3.6.16"}
+    upgrade(cluster, "3.6.18")
+    assert versions(cluster) == {"3.6.18"}
     cluster.assert_healthy_and_unchanged(*NAMES)

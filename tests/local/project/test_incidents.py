@@ -22,10 +22,10 @@ from tests.support.terminal_session import TerminalSession
 from tests.support.transcripts import compare_with_stored
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
-ETCD = next((each for each in all_versions() if each.version == "3.6.16"), None)
+ETCD = next((each for each in all_versions() if each.version == "3.6.18"), None)
 if ETCD is None:
     pytest.skip(
-        "the transcripts need etcd 3.6.16, which `make lab` brings", allow_module_level=True
+        "the transcripts need etcd 3.6.18, which `make lab` brings", allow_module_level=True
     )
 SHOP = {"/shop/name": "Corner Shop", "/shop/open": "yes"}
 ORDERS = {"/orders/1": "paid", "/orders/2": "new"}

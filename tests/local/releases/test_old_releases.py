@@ -141,7 +141,7 @@ def test_a_cluster_without_v3_data_and_v2_keys_reaches_3_6_in_one_command(cluste
     cluster.run("up", "--members", "1", "--etcd-dir", str(ETCD_3_1.directory / "etcd"))
     cluster.file.write_text(set_option(cluster.file.read_text(), "debug", "false"))
     cluster.run("upgrade", "3.6", *all_directories(), "--yes", patience=600)
-    assert releases(cluster) == {"3.6.16"} and "enable-v2" not in cluster.file.read_text()
+    assert releases(cluster) == {"3.6.18"} and "enable-v2" not in cluster.file.read_text()
     saved = cluster.run("backup", "list", "-o", "json").document
     backups = saved["backups"] if isinstance(saved, dict) else saved
     assert [each["etcd_version"][:3] for each in backups] == ["3.1", "3.2", "3.3", "3.4", "3.5"]
@@ -165,6 +165,6 @@ def test_an_upgrade_from_3_1_that_is_killed_again_and_again_loses_nothing(cluste
         for line in copying:
             in_shell(cluster, line)
         cluster.run(*dropping.split()[1:], "--yes", patience=600)
-    assert releases(cluster) == {LATER["3.6.16"].version} and had_quorum(seen)
+    assert releases(cluster) == {LATER["3.6.18"].version} and had_quorum(seen)
     assert "db-1" in cluster.run("kv", "get", "/service/leader").out
     cluster.assert_healthy_and_unchanged(*NAMES)

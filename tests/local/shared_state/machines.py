@@ -30,7 +30,7 @@ RECORDS = {
 }
 CLUSTER = {
     "name": "prod",
-    "etcd": {"version": "3.5.33"},
+    "etcd": {"version": "3.5.37"},
     "members": [{"name": "etcd-0", "host": "127.0.0.1"}],
 }
 

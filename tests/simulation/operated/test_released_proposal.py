@@ -5,8 +5,11 @@ import json
 
 import pytest
 
+from lab.generators.simulate.variants import OLD
 from tests.released.program import HERE, releases_with
 from tests.released.proposal import owner_with_proposal, state_secret, stored_by
+
+RECORDED_ETCD = "3.5.35"
 
 
 def ids_in(stored):
@@ -15,7 +18,9 @@ def ids_in(stored):
 
 
 def put_in_place(owner, text):
-    """Replace today's resource and proposal by the recorded ones, with this cluster's IDs."""
+    """Replace today's resource and proposal by the recorded ones, with this cluster's IDs and its
+    release of etcd."""
+    text = text.replace(RECORDED_ETCD, OLD)
     today = stored_by(owner)
     for old, new in zip(ids_in(json.loads(text)), ids_in(today), strict=True):
         text = text.replace(old, new)

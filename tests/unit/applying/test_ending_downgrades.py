@@ -16,14 +16,14 @@ from etcdpilot.model.state.observation import EtcdObservation
 @pytest.mark.parametrize(
     ("versions", "target", "ended"),
     [
-        (("3.6.16", "3.6.16"), "3.6.0", True),
-        (("3.6.16", "3.7.3"), "3.6.0", False),
-        (("3.6.16", None), "3.6.0", False),
-        (("3.6.16", "3.6.16"), "", False),
-        (("3.5.35", "3.5.35"), None, True),
-        (("3.5.35", "3.6.16"), None, False),
-        (("3.5.35", None), None, False),
-        (("3.5.35", "never started"), None, True),
+        (("3.6.18", "3.6.18"), "3.6.0", True),
+        (("3.6.18", "3.7.5"), "3.6.0", False),
+        (("3.6.18", None), "3.6.0", False),
+        (("3.6.18", "3.6.18"), "", False),
+        (("3.5.37", "3.5.37"), None, True),
+        (("3.5.37", "3.6.18"), None, False),
+        (("3.5.37", None), None, False),
+        (("3.5.37", "never started"), None, True),
     ],
 )
 async def test_a_completed_downgrade_is_ended_before_a_member_joins(

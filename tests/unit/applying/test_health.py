@@ -50,7 +50,7 @@ class Cluster:
 
     def status(self, name):
         header = Header(1, ord(name), self.revision - self.behind.get(name, 0), 1)
-        status = simulated_status(header, "3.6.16", ord("a"), False)
+        status = simulated_status(header, "3.6.18", ord("a"), False)
         return replace(status, db_size=self.size, db_size_in_use=self.size)
 
     async def call(self, what, name):

@@ -1,11 +1,11 @@
-"""`init` warns of a poor number of members and of an untested release, beside the file."""
+"""`init` warns of a poor number of members and of a release with defects, beside the file."""
 
 import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.etcd.releases import NEWEST, TESTED
+from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.etcd.versions import Version
 from lab.hosts.etcd_binaries import BUILT
 
@@ -22,16 +22,8 @@ def warnings_of(members, *options):
     [(1, "any failure stops"), (2, "any failure stops"), (3, ""), (4, "1 failure, as 3"), (5, "")],
 )
 def test_only_an_odd_number_from_three_on_gets_no_warning(members, said):
-    warnings = warnings_of(members, "--etcd-version", "3.6.17")
+    warnings = warnings_of(members, "--etcd-version", "3.6.18")
     assert said in warnings and bool(warnings) == bool(said)
-
-
-@pytest.mark.parametrize("newer_by", [0, 1])
-def test_a_chosen_release_that_was_not_tested_is_named_with_the_tested_one(newer_by, monkeypatch):
-    tested = TESTED[3, 6]
-    chosen = Version(3, 6, tested.patch + newer_by)
-    monkeypatch.setattr("etcdpilot.releases.automatic.choose_version", lambda: chosen)
-    assert (f"--etcd-version {tested}" in warnings_of(3)) == bool(newer_by)
 
 
 @pytest.mark.parametrize(("chosen", "warns"), [(Version(3, 5, 30), True), (NEWEST[0], False)])
@@ -41,5 +33,5 @@ def test_known_defects_of_the_chosen_release_are_named_before_apply(chosen, warn
     assert ("known defects" in said) == (f"--etcd-version {NEWEST[0]}" in said) == warns
 
 
-def test_the_releases_that_are_called_tested_are_those_of_the_lab():
-    assert sorted(map(str, TESTED.values())) == sorted(BUILT)
+def test_the_lab_runs_the_recommended_releases():
+    assert sorted(map(str, NEWEST)) == sorted(BUILT)

@@ -17,7 +17,7 @@ from tests.support.states import writing
 
 FILE = """\
 name: prod
-etcd: {version: 3.5.33, source: {directory: /opt/etcd}}
+etcd: {version: 3.5.37, source: {directory: /opt/etcd}}
 hosts: {ssh: {port: 1}}
 members: [{name: etcd-0, host: 127.0.0.10}, {name: etcd-1, host: 127.0.0.11}]
 """

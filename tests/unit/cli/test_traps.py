@@ -19,7 +19,7 @@ from etcdpilot.workflows.doctor.logs import entries_since
 @pytest.mark.parametrize(("command", "advised"), [("up", "member start"), ("down", "member stop")])
 def test_a_member_is_not_taken_for_a_cluster(tmp_path, monkeypatch, command, advised):
     monkeypatch.chdir(tmp_path)
-    text = "name: prod\netcd: {version: 3.6.16}\nmembers: [{name: etcd-1, host: 127.0.0.1}]\n"
+    text = "name: prod\netcd: {version: 3.6.18}\nmembers: [{name: etcd-1, host: 127.0.0.1}]\n"
     (tmp_path / "cluster.yaml").write_text(text)
     ended = CliRunner().invoke(main, [command, "etcd-1"])
     assert ended.exception.advice.commands[0].verb == advised

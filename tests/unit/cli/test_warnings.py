@@ -29,7 +29,7 @@ main.run()
 """
 UNREACHABLE = """
 name: quiet
-etcd: {version: 3.5.33, source: {directory: /opt/etcd}}
+etcd: {version: 3.5.37, source: {directory: /opt/etcd}}
 members: [{name: etcd-0, host: 127.0.0.1, client-port: 1, peer-port: 2}]
 hosts: {ssh: {port: 1}}
 """

@@ -278,7 +278,7 @@ def test_removing_an_added_member_restores_the_file() -> None:
 OPTIONS = """\
 name: prod
 etcd:
-  version: 3.5.35
+  version: 3.5.37
   source: {directory: /opt/etcd}
   options:
     experimental-compaction-batch-limit: 500   # small steps
@@ -291,13 +291,13 @@ members:
 
 
 def test_an_upgrade_renames_the_options_in_the_file_and_keeps_comments():
-    assert changes(OPTIONS, set_version(OPTIONS, "3.6.16")) == [
-        "-  version: 3.5.35",
-        "+  version: 3.6.16",
+    assert changes(OPTIONS, set_version(OPTIONS, "3.6.18")) == [
+        "-  version: 3.5.37",
+        "+  version: 3.6.18",
     ]
-    assert changes(OPTIONS, set_version(OPTIONS, "3.7.3")) == [
-        "-  version: 3.5.35",
-        "+  version: 3.7.3",
+    assert changes(OPTIONS, set_version(OPTIONS, "3.7.5")) == [
+        "-  version: 3.5.37",
+        "+  version: 3.7.5",
         "-    experimental-compaction-batch-limit: 500   # small steps",
         "-    experimental-initial-corrupt-check: true",
         "+    compaction-batch-limit: 500   # small steps",
@@ -308,8 +308,8 @@ def test_an_upgrade_renames_the_options_in_the_file_and_keeps_comments():
 
 
 def test_a_downgrade_restores_the_former_names_of_options():
-    there = set_version(OPTIONS, "3.7.3")
-    again = set_version(there, "3.5.35")
+    there = set_version(OPTIONS, "3.7.5")
+    again = set_version(there, "3.5.37")
     assert "experimental-initial-corrupt-check:" in again and "feature-gates" not in again
     assert "experimental-compaction-batch-limit: 500   # small steps" in again
 
@@ -322,19 +322,19 @@ def test_a_downgrade_restores_the_former_names_of_options():
     ],
 )
 def test_feature_gates_in_a_list_survive_an_upgrade_and_a_downgrade(gates: str):
-    listed = OPTIONS.replace("3.5.35", "3.6.10").replace(
+    listed = OPTIONS.replace("3.5.37", "3.6.10").replace(
         "experimental-initial-corrupt-check: true", f"feature-gates: {gates}"
     )
-    options = dict(load(set_version(listed, "3.7.3")).spec.members[0].options)
+    options = dict(load(set_version(listed, "3.7.5")).spec.members[0].options)
     assert options["feature-gates"] == "InitialCorruptCheck=true,CompactHashCheck=true"
-    before = dict(load(set_version(listed, "3.5.35")).spec.members[0].options)
+    before = dict(load(set_version(listed, "3.5.37")).spec.members[0].options)
     assert before["experimental-initial-corrupt-check"] == "true"
 
 
 def test_an_upgrade_is_refused_if_the_release_lacks_an_option_in_the_file():
     served = OPTIONS.replace("max-txn-ops: 256", "enable-v2: true")
     with pytest.raises(SpecError) as refused:
-        set_version(served, "3.6.16")
+        set_version(served, "3.6.18")
     assert "enable-v2" in str(refused.value.problems[0])
 
 
@@ -370,7 +370,7 @@ def test_a_new_member_can_have_extra_names(text: str) -> None:
 def test_a_backup_schedule_is_written_into_every_form_of_the_section(
     before: str, after: str
 ) -> None:
-    start = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 192.0.2.1}]\n"
+    start = "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: a, host: 192.0.2.1}]\n"
     settings: dict[str, Setting] = {"schedule": "daily", "keep": {"daily": 14}}
     assert set_backup(start + before, settings) == start + after
 
@@ -378,7 +378,7 @@ def test_a_backup_schedule_is_written_into_every_form_of_the_section(
 async def test_a_removed_schedule_leaves_the_comments_of_that_on_members(tmp_path: Path) -> None:
     """The members had the same schedule, which they keep."""
     text = (
-        "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 192.0.2.1}]\nbackup:\n"
+        "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: a, host: 192.0.2.1}]\nbackup:\n"
         "  schedule: daily\n  on-members:\n    directory: /srv/etcd  # the large disk\n    keep: 3\n"
     )
     edit = end_schedule(here=True, on_members=False)
@@ -387,7 +387,7 @@ async def test_a_removed_schedule_leaves_the_comments_of_that_on_members(tmp_pat
 
 
 def test_a_removed_schedule_leaves_the_other_settings_for_backups() -> None:
-    start = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 192.0.2.1}]\n"
+    start = "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: a, host: 192.0.2.1}]\n"
     assert remove_schedule(start) == start
     assert remove_schedule(f"{start}backup: {{schedule: daily}}\n") == start
     kept = f"{start}backup:\n  keep: {{daily: 14}}  # two weeks\n"

@@ -30,10 +30,10 @@ SAMPLE: dict[str, Any] = {
     "name": "prod",
     "token": "etcd-cluster-1",
     "etcd": {
-        "version": "3.6.14",
+        "version": "3.6.18",
         "source": {
             "archive": "https://mirror.example/etcd-{version}.tar.gz",
-            "sha256": {"3.6.14/amd64": "a" * 64},
+            "sha256": {"3.6.18/amd64": "a" * 64},
         },
         "options": {"quota-backend-bytes": "8GiB", "metrics": "basic"},
         "timers": "default",
@@ -293,7 +293,7 @@ OTHER_WAYS: list[tuple[Path, Any]] = [
 
 IN_PODS: dict[str, Any] = {
     "name": "prod",
-    "etcd": {"version": "3.6.14"},
+    "etcd": {"version": "3.6.18"},
     "members": "3",
     "backup": {
         "store": "s3://bucket/etcd",

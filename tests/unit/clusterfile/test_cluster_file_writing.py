@@ -39,9 +39,9 @@ def example(name: str) -> Loaded:
 
 class TestInit:
     def test_init_with_three_hosts_writes_a_complete_valid_file(self) -> None:
-        text = init_file(["192.0.2.10", "192.0.2.11", "192.0.2.12"], version="3.6.14")
+        text = init_file(["192.0.2.10", "192.0.2.11", "192.0.2.12"], version="3.6.18")
         spec = load(text).spec
-        assert (spec.name, str(spec.version), spec.kind) == ("prod", "3.6.14", HostKind.SSH)
+        assert (spec.name, str(spec.version), spec.kind) == ("prod", "3.6.18", HostKind.SSH)
         assert [member.name for member in spec.members] == ["etcd-0", "etcd-1", "etcd-2"]
         assert isinstance(spec.source, Automatic)
         assert all(len(line) <= 80 for line in text.splitlines()), "it fits into a terminal"

@@ -453,7 +453,7 @@ def test_an_unknown_minor_release_gets_a_warning():
     assert "does not know" in warnings_when_building(Version(3, 20, 0))[0]
 
 
-@pytest.mark.parametrize("text", ["3.5.33", "3.5.35", "3.6.14", "3.7.1"])
+@pytest.mark.parametrize("text", ["3.5.37", "3.6.18", "3.7.5"])
 def test_a_good_release_gets_no_warning(text):
     assert warnings_when_building(Version.parse(text)) == ()
 

@@ -23,7 +23,7 @@ from etcdpilot.workflows.context import named_secrets
 from etcdpilot.workflows.context.backup_stores import stores_of
 
 
-def file_with(settings: str = "", members: str = "3", version: str = "3.6.16") -> str:
+def file_with(settings: str = "", members: str = "3", version: str = "3.6.18") -> str:
     return (
         f"name: prod\netcd: {{version: {version}}}\n"
         f"hosts: {{kind: kubernetes, kubernetes: {{namespace: db, {settings}}}}}\n"
@@ -38,7 +38,7 @@ def pod_of(wanted: ClusterSpec) -> Any:
 
 
 def test_the_file_of_init_has_three_members_and_no_warning() -> None:
-    loaded = load(pods_file("db", name="prod", version="3.6.16", context="a@b", image=""))
+    loaded = load(pods_file("db", name="prod", version="3.6.18", context="a@b", image=""))
     assert (len(loaded.spec.members), loaded.warnings) == (3, ())
     assert loaded.spec.pods.context == "a@b"
 
@@ -96,7 +96,7 @@ def test_edits_keep_the_number_for_as_long_as_it_says_the_same() -> None:
     assert remove_member(file_with(), "etcd-2") == file_with(members="2")
     without_middle = file_with(members="[{name: etcd-0}, {name: etcd-2}]")
     assert remove_member(file_with(), "etcd-1") == without_middle
-    assert set_version(file_with(), "3.7.3") == file_with(version="3.7.3")
+    assert set_version(file_with(), "3.7.5") == file_with(version="3.7.5")
 
 
 def test_the_settings_reach_the_pod() -> None:
@@ -106,7 +106,7 @@ def test_the_settings_reach_the_pod() -> None:
         "tolerations: [{key: a, operator: Exists, effect: NoExecute, tolerationSeconds: 0}]"
     )
     pod = pod_of(load(file_with(settings, members="[{name: a, zone: z1}]")).spec)
-    assert pod["containers"][0]["image"] == "mirror:5000/etcd:3.6.16-0"
+    assert pod["containers"][0]["image"] == "mirror:5000/etcd:3.6.18-0"
     assert pod["containers"][0]["resources"] == {"limits": {"memory": "2Gi"}}
     assert pod["imagePullSecrets"] == [{"name": "login"}]
     assert pod["nodeSelector"] == {"disk": "ssd", "topology.kubernetes.io/zone": "z1"}
@@ -132,7 +132,7 @@ def test_other_members_and_the_image_of_etcdpilot_do_not_change_a_pod(other: str
 
 @pytest.mark.parametrize(
     ("version", "flag"),
-    [("3.5.35", "--experimental-peer-skip"), ("3.6.16", "--peer-skip")],
+    [("3.5.37", "--experimental-peer-skip"), ("3.6.18", "--peer-skip")],
 )
 def test_peers_are_not_compared_with_dns_in_any_release(version: str, flag: str) -> None:
     arguments = pod_of(load(file_with(version=version)).spec)["containers"][0]["args"]

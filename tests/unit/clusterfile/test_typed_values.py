@@ -17,7 +17,7 @@ from lab.support.samples.saved_forms import TEXTS
 from tests.support.cluster_files import load_file
 
 MEMBERS = "members:\n" + "".join(f"  - {{name: m{n}, host: 10.0.0.{n}}}\n" for n in (1, 2, 3))
-CLEAN = "name: shop\netcd: {version: 3.5.35}\n" + MEMBERS
+CLEAN = "name: shop\netcd: {version: 3.5.37}\n" + MEMBERS
 
 
 @pytest.mark.parametrize("form", TEXTS)
@@ -73,7 +73,7 @@ def test_a_line_of_releases_means_its_newest_except_in_the_cluster_file():
     newest = str(RECOMMENDED[3, 6])
     assert {completed(text) for text in ("3.6", "v3.6", "3.6.x", f"v{newest}")} == {newest}
     with pytest.raises(SpecError, match=f"all three numbers, such as {newest}"):
-        load(CLEAN.replace("3.5.35", "3.6"))
+        load(CLEAN.replace("3.5.37", "3.6"))
 
 
 def test_a_last_line_of_dashes_is_no_second_document():
@@ -82,7 +82,7 @@ def test_a_last_line_of_dashes_is_no_second_document():
 
 
 def test_merged_keys_count_unless_the_mapping_has_its_own():
-    head = "name: shop\netcd: {version: 3.5.35}\nmembers:\n"
+    head = "name: shop\netcd: {version: 3.5.37}\nmembers:\n"
     merged = "  - &a {name: a, host: h1, client-port: 3379}\n  - {name: b, <<: *a, host: h2}\n"
     plain = merged.replace("<<: *a", "client-port: 3379")
     assert load(head + merged).spec == load(head + plain).spec
@@ -105,7 +105,7 @@ def test_a_company_may_have_its_real_name():
 
 
 def test_values_in_the_wrong_unit_are_spelled_out():
-    text = CLEAN.replace("35}", "35, options: {quota-backend-bytes: 8}}")
+    text = CLEAN.replace("37}", "37, options: {quota-backend-bytes: 8}}")
     warnings = {x.path: x.what for x in load(text + "tls: {lifetime: {leaf: 12m}}\n").warnings}
     assert "12 minutes" in warnings["tls.lifetime.leaf"]
     assert "is 8 bytes" in warnings["etcd.options.quota-backend-bytes"]

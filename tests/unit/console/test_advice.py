@@ -147,7 +147,7 @@ def test_a_status_for_programs_has_its_advice_as_strings():
 
 ON_HOSTS = """\
 name: NAME
-etcd: {version: 3.6.17}
+etcd: {version: 3.6.18}
 members: [{name: a, host: 10.0.0.1}]
 """
 

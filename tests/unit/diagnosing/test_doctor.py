@@ -360,7 +360,7 @@ FAULTS: dict[str, Fault] = {
         "cluster",
     ),
     "the v2 API is on": (
-        cluster_evidence(member(2, status={"version": "3.5.35"}, v2=Known(V2Store.HAS_KEYS))),
+        cluster_evidence(member(2, status={"version": "3.5.37"}, v2=Known(V2Store.HAS_KEYS))),
         "VER-002",
         "cluster",
     ),
@@ -435,7 +435,7 @@ FAULTS: dict[str, Fault] = {
         "m2",
     ),
     "an upgrade was not finished": (
-        cluster_evidence(member(3, status={"version": "3.5.35"})),
+        cluster_evidence(member(3, status={"version": "3.5.37"})),
         "VER-002",
         "cluster",
     ),

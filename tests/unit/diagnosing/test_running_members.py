@@ -127,7 +127,7 @@ def test_a_suspended_member_with_deleted_data_rejoins_only_beside_a_quorum():
 
 
 @pytest.mark.parametrize(
-    ("release", "sends"), [("3.3.27", False), ("3.5.16", False), ("3.5.30", True), ("3.7.3", True)]
+    ("release", "sends"), [("3.3.27", False), ("3.5.16", False), ("3.5.30", True), ("3.7.5", True)]
 )
 def test_a_snapshot_of_a_deleted_database_is_advised_only_where_it_works(release, sends):
     holder = member(2)

@@ -97,7 +97,7 @@ def test_another_cluster_is_not_read_from_the_recording_of_the_file_here(
     option, tmp_path, monkeypatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    init = ["init", "192.0.2.1", "--etcd-version", "3.6.16"]  # without one, it would download etcd
+    init = ["init", "192.0.2.1", "--etcd-version", "3.6.18"]  # without one, it would download etcd
     (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, init).stdout)
     ended = CliRunner().invoke(main, ["kv", "get", "/key", "--at", "10m", *option])
     assert "found through the cluster file" in str(ended.exception)
@@ -108,7 +108,7 @@ def test_a_time_without_a_recording_leads_to_the_revisions_that_etcd_has(
     words, tmp_path, monkeypatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    init = ["init", "192.0.2.1", "--etcd-version", "3.6.16"]
+    init = ["init", "192.0.2.1", "--etcd-version", "3.6.18"]
     (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, init).stdout)
     error = CliRunner().invoke(main, ["kv", *words]).exception
     assert "No changes" in error.what and "--revision" in str(error.advice)

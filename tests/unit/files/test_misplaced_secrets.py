@@ -24,7 +24,7 @@ from etcdpilot.model.errors import SpecError
 AGE = new_identity().split()[-1]
 PART = AGE[16:30]
 PEM = trustme.CA().private_key_pem.bytes().decode()
-CLUSTER = "name: a\netcd: {version: 3.6.16}\nmembers: [{name: a, host: 127.0.0.1}]\n"
+CLUSTER = "name: a\netcd: {version: 3.6.18}\nmembers: [{name: a, host: 127.0.0.1}]\n"
 KEYS = (new_signing_key()[1], new_signing_key()[1])
 NO_PATHS = {
     "--user",

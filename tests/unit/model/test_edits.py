@@ -54,7 +54,7 @@ def test_a_path_stays_one_word():
 @pytest.mark.parametrize(
     ("edit", "old", "new"),
     [
-        (SpecEdit("etcd.version", "3.5.35"), "3.5.30", "3.5.35"),
+        (SpecEdit("etcd.version", "3.5.37"), "3.5.30", "3.5.37"),
         (SpecEdit("etcd.options.snapshot-count", 7000), "5000", "7000"),
         (
             SpecEdit("etcd.options.snapshot-count", None),

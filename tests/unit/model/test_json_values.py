@@ -24,8 +24,8 @@ ADVICE = Remedy("Run:", Command("member replace {} HOST", "a"), Command.shell("l
 
 
 def test_times_durations_and_versions_have_their_documented_forms():
-    values = (NOON, timedelta(days=1), Version(3, 6, 16))
-    assert to_json(values) == ["2027-01-08T12:00:00+00:00", 86400.0, "3.6.16"]
+    values = (NOON, timedelta(days=1), Version(3, 6, 18))
+    assert to_json(values) == ["2027-01-08T12:00:00+00:00", 86400.0, "3.6.18"]
 
 
 def test_stored_advice_is_shown_for_the_selection_of_its_reader():

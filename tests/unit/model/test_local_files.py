@@ -12,9 +12,9 @@ from etcdpilot.model.spec.local_files import local_files
 
 STORE = "store: 's3://b/{0}', credentials-file: {0}.ini, ca-file: {0}.pem"
 KEY = "age1amayyp20hypz7ttdnhzjfvk9k8ghex6zagc0hnx3cvjcfdahdvcsqltgg2"
-ON_HOSTS = "name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: 192.0.2.1}]\n"
+ON_HOSTS = "name: prod\netcd: {version: 3.6.18}\nmembers: [{name: a, host: 192.0.2.1}]\n"
 FILES = (
-    ON_HOSTS.replace("3.6.16", "3.6.16, source: {directory: etcd}")
+    ON_HOSTS.replace("3.6.18", "3.6.18, source: {directory: etcd}")
     + f"""
 hosts: {{ssh: {{identity: id, sudo-password-file: sudo}}}}
 tls: {{signer: {{cert: ca, key: ca.key, peers: {{cert: peers, key: peers.key}}}}}}
@@ -27,7 +27,7 @@ consumers:
      ssh: {{identity: app-id, sudo-password-file: app-sudo}}}}
 """,
     """name: prod
-etcd: {version: 3.6.16}
+etcd: {version: 3.6.18}
 members:
   - {name: a, host: 192.0.2.1, ssh: {identity: id, sudo-password-file: sudo}}
   - {name: b, host: 192.0.2.2}
@@ -40,7 +40,7 @@ hosts: {kind: external}
 access: {endpoints: ["https://192.0.2.1:2379"], cacert: ca, cert: crt, key: key, user: u, password-file: pw}
 """,
     """name: prod
-etcd: {version: 3.6.16}
+etcd: {version: 3.6.18}
 hosts: {kind: kubernetes, kubernetes: {namespace: etcd, kubeconfig: config}}
 members: 3
 """,

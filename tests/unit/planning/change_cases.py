@@ -21,7 +21,7 @@ from tests.support.doubles.simulated_host import SimulatedHost
 from tests.unit.clusters import cluster, member
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2", "etcd-3", "etcd-4")
-BEFORE, AFTER = Version(3, 5, 30), Version(3, 5, 35)
+BEFORE, AFTER = Version(3, 5, 30), Version(3, 5, 37)
 
 
 class Broken(Exception):

@@ -20,7 +20,7 @@ from tests.unit.clusters import planning_input
 from tests.unit.doctor_evidence import CLUSTER_ID, status
 from tests.unit.observing.sample_pods import Stored
 
-RELEASE = Version(3, 5, 35)
+RELEASE = Version(3, 5, 37)
 CHART = OldChart("etcd", 3, ("etcd",), "etcd-headless")
 
 

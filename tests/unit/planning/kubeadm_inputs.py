@@ -30,7 +30,7 @@ from etcdpilot.platforms.member_files import all_files
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 FILE = """\
 name: prod
-etcd: {version: 3.6.16}
+etcd: {version: 3.6.18}
 hosts: {kind: kubeadm, ssh: {user: admin}}
 members:
 - {name: n1, host: 10.0.0.1}

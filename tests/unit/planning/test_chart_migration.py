@@ -54,7 +54,7 @@ def test_a_pod_whose_member_has_left_is_still_stopped(tmp_path):
         ({"chart": replace(CHART, selecting_ours=("service/etcd",))}, "another `name`"),
         ({"text": file_for().replace("'off'", "mutual")}, "mode: off"),
         ({"text": file_for().replace("members: 3", "members: 1")}, "at least two"),
-        ({"text": file_for().replace("3.5.35", "3.6.16")}, "same minor release"),
+        ({"text": file_for().replace("3.5.37", "3.6.18")}, "same minor release"),
     ],
 )
 def test_a_move_that_would_harm_clients_is_refused(tmp_path, changes, cause):

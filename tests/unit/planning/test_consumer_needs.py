@@ -161,7 +161,7 @@ def test_authentication_is_not_enabled_for_a_program_whose_keys_it_would_deny(
     program: str, text: str, denied: str
 ):
     def refusals(auth: str) -> list[str]:
-        start = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 10.0.0.1}]\n"
+        start = "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: a, host: 10.0.0.1}]\n"
         spec = load(f"{start}consumers: [{{program: {program}}}]\nauth: {auth}", folder="/").spec
         consumer: ConsumerSpec = spec.consumers[0]
         inputs = running_with(cluster(consumers=(consumer,)), file(consumer.file, text))

@@ -99,7 +99,7 @@ def test_a_program_that_has_not_reloaded_its_files_is_updated_again():
 def test_each_host_of_a_program_is_one_consumer():
     text = """
 name: prod
-etcd: {version: 3.5.35}
+etcd: {version: 3.5.37}
 members: [{name: a, host: 10.0.0.1}]
 consumers:
   - {program: patroni, hosts: [10.0.2.1, 10.0.2.2], ssh: {user: admin}}

@@ -52,7 +52,7 @@ def test_an_environment_file_that_the_running_unit_needs_is_not_emptied() -> Non
 
 def test_the_environment_file_belongs_to_the_user_only_if_options_are_flags() -> None:
     text = (
-        "name: a\netcd: {{version: 3.5.33, source: {{directory: /x}}}}\n"
+        "name: a\netcd: {{version: 3.5.37, source: {{directory: /x}}}}\n"
         "hosts: {{service: {{style: {}, env-file: /etc/etcd.env}}}}\nmembers: [{{name: a, host: h}}]\n"
     )
     read = {

@@ -283,11 +283,11 @@ def test_another_cluster_at_the_address_of_a_member_stops_every_change():
 def test_an_upgrade_to_3_6_is_refused_while_the_v2_api_is_enabled():
     site = built(
         Case(
-            ("voting",) * 3 + ("absent",) * 2, (0, 1, 2), frozenset(), Version(3, 6, 16), (), False
+            ("voting",) * 3 + ("absent",) * 2, (0, 1, 2), frozenset(), Version(3, 6, 18), (), False
         )
     )
     for name in ("etcd-0", "etcd-1", "etcd-2"):
-        site.hosts[name].ran = Version(3, 5, 35)
+        site.hosts[name].ran = Version(3, 5, 37)
     site.hosts["etcd-1"].environment = (("ETCD_ENABLE_V2", "true"),)
     found = plan_of(site)
     assert "is enabled on etcd-1" in found.refusals[0].what and found.refusals[0].invariant == "I20"

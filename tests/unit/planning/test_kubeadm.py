@@ -157,7 +157,7 @@ def test_repairs_are_not_left_to_kubeadm(command):
 @pytest.mark.parametrize(
     ("old", "new", "path"),
     [
-        ("3.6.16}", "3.6.16, options: {snapshot-count: 5}}", "etcd.options"),
+        ("3.6.18}", "3.6.18, options: {snapshot-count: 5}}", "etcd.options"),
         ("members:", "tls: {key: rsa-4096}\nmembers:", "tls.key"),
         ("10.0.0.2}", "10.0.0.2, service: {user: etcd}}", "members[1].service"),
         ("adopted: {cluster-id: c1}", "", "adopted"),
@@ -226,7 +226,7 @@ def test_a_prolonged_ca_accepts_what_it_has_signed_before():
     ],
 )
 def test_doctor_compares_kubeadm_with_the_members_and_consumers(endpoints, api_servers, rules):
-    wanted = load("name: p\netcd: {version: 3.6.16}\nmembers: [{name: a, host: 10.0.2.1}]\n").spec
+    wanted = load("name: p\netcd: {version: 3.6.18}\nmembers: [{name: a, host: 10.0.2.1}]\n").spec
     configs = dict.fromkeys(("one", "two"), KubeadmConfig("uid", endpoints, api_servers))
     found = kubeadm_findings(wanted, configs, frozenset({"10.0.0.1"}))
     assert [each.rule for each in found] == rules

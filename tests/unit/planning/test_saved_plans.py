@@ -220,7 +220,7 @@ def test_a_saved_plan_is_outdated_once_a_file_it_uses_has_changed(tmp_path: Path
     template.write_text("1")
     file = tmp_path / "cluster.yaml"
     file.write_text(
-        f"name: prod\netcd: {{version: 3.5.35, source: {{directory: {programs}}}}}\n"
+        f"name: prod\netcd: {{version: 3.5.37, source: {{directory: {programs}}}}}\n"
         "members: [{name: a, host: 10.0.0.1}]\nconsumers:\n"
         f"  - {{program: other, name: billing, unit: billing, file: /etc/billing, template: {template}}}\n"
     )
@@ -244,7 +244,7 @@ def test_a_saved_plan_is_outdated_once_the_checksums_of_its_archive_have_changed
 ) -> None:
     file, sums = tmp_path / "cluster.yaml", tmp_path / "SHA256SUMS"
     file.write_text(
-        "name: prod\netcd: {version: 3.5.35, source: {archive: "
+        "name: prod\netcd: {version: 3.5.37, source: {archive: "
         f"'{tmp_path}/etcd-v{{version}}-linux-{{arch}}.tar.gz', sha256: published}}}}\nmembers: [{{name: a, host: 10.0.0.1}}]\n"
     )
     sums.write_text("1")

@@ -210,7 +210,7 @@ def test_releases_with_defects_in_defragmentation_get_a_warning() -> None:
         ("3.5.22", True),
         ("3.5.30", False),
         ("3.6.4", True),
-        ("3.7.3", False),
+        ("3.7.5", False),
     ):
         found = observation(*(status(each, version=version) for each in range(3)))
         assert (

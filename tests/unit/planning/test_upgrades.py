@@ -40,7 +40,7 @@ from tests.unit.clusters import cluster, planning_input
 from tests.unit.planning import change_cases
 from tests.unit.planning.upgrade_runs import run, settle
 
-RELEASES = ("3.5.35", "3.6.16", "3.7.3", "3.6.16", "3.5.35")
+RELEASES = ("3.5.37", "3.6.18", "3.7.5", "3.6.18", "3.5.37")
 
 
 def wants(simulated: SimulatedCluster, version: str) -> None:
@@ -109,23 +109,23 @@ def test_upgrades_and_downgrades_interrupted_at_any_step_are_finished_by_the_sam
 
 
 def test_a_stopped_cluster_is_started_and_saved_before_it_is_upgraded():
-    simulated = built("3.5.35")
+    simulated = built("3.5.37")
     stopped(simulated)
-    wants(simulated, "3.6.16")
+    wants(simulated, "3.6.18")
     steps = [str(each.step) for each in simulated.plan().steps]
     assert steps[0] == "start etcd-0, etcd-1 and etcd-2"
     assert steps[1].startswith("save a snapshot")
     settle(simulated)
-    assert releases(simulated) == {"3.6.16"}
+    assert releases(simulated) == {"3.6.18"}
 
 
 @pytest.mark.parametrize(
     "had, wanted, why",
     [
-        ("3.5.35", "3.7.3", "in one step"),
-        ("3.5.16", "3.6.16", "yet"),
-        ("3.6.10", "3.7.3", "yet"),
-        ("3.5.35", "3.5.1", "3.5.1"),
+        ("3.5.37", "3.7.5", "in one step"),
+        ("3.5.16", "3.6.18", "yet"),
+        ("3.6.10", "3.7.5", "yet"),
+        ("3.5.37", "3.5.1", "3.5.1"),
     ],
 )
 def test_a_stopped_cluster_is_refused_the_same_upgrades_as_a_running_one(
@@ -141,7 +141,7 @@ def test_a_stopped_cluster_is_refused_the_same_upgrades_as_a_running_one(
 
 
 @pytest.mark.parametrize(
-    "had, wanted", [("3.5.35", "3.6.16"), ("3.6.16", "3.5.35"), ("3.6.16", "3.7.3")]
+    "had, wanted", [("3.5.37", "3.6.18"), ("3.6.18", "3.5.37"), ("3.6.18", "3.7.5")]
 )
 def test_a_minor_upgrade_is_refused_while_a_member_is_unreachable(had: str, wanted: str):
     simulated = built(had, members=5)
@@ -155,16 +155,16 @@ def test_a_minor_upgrade_is_refused_while_a_member_is_unreachable(had: str, want
 
 
 def test_a_stopped_member_is_started_with_its_former_release_before_an_upgrade():
-    simulated = built("3.6.16")
+    simulated = built("3.6.18")
     simulated.dies("etcd-1")
-    wants(simulated, "3.7.3")
+    wants(simulated, "3.7.5")
     first = simulated.plan().steps[0].step
     assert first == StartMembers(("etcd-1",))
 
 
 def test_only_members_below_3_6_are_checked_before_an_upgrade_to_3_6():
-    simulated = built("3.5.35")
-    wants(simulated, "3.6.16")
+    simulated = built("3.5.37")
+    wants(simulated, "3.6.18")
     steps = [each.step for each in simulated.plan().steps]
     restarted = next(number for number, step in enumerate(steps) if str(step).startswith("restart"))
     simulated.cut_after = len(simulated.taken) + restarted + 1
@@ -195,27 +195,27 @@ def test_the_databases_that_an_upgrade_checks_are_not_copied_to_tmp(
 
 
 def test_a_cluster_without_recorded_release_is_started_with_the_installed_one():
-    simulated = built("3.5.35", records=False)
+    simulated = built("3.5.37", records=False)
     stopped(simulated)
-    wants(simulated, "3.6.16")
+    wants(simulated, "3.6.18")
     assert not any(isinstance(each.step, InstallBinaries) for each in simulated.plan().steps[:2])
     settle(simulated)
-    assert releases(simulated) == {"3.6.16"}
+    assert releases(simulated) == {"3.6.18"}
 
 
 @pytest.mark.parametrize("cut", range(4, 10))
 def test_an_unfinished_downgrade_can_be_cancelled(cut: int):
-    simulated = built("3.6.16")
-    wants(simulated, "3.5.35")
+    simulated = built("3.6.18")
+    wants(simulated, "3.5.37")
     simulated.cut_after = len(simulated.taken) + cut
     run(simulated)
     simulated.mend()
-    wants(simulated, "3.6.16")
+    wants(simulated, "3.6.18")
     settle(simulated)
-    assert releases(simulated) == {"3.6.16"} and simulated.going_back_to is None
+    assert releases(simulated) == {"3.6.18"} and simulated.going_back_to is None
 
 
-@pytest.mark.parametrize("before, after", [("3.5.35", "3.6.16"), ("3.6.16", "3.7.3")])
+@pytest.mark.parametrize("before, after", [("3.5.37", "3.6.18"), ("3.6.18", "3.7.5")])
 def test_a_member_can_join_at_the_beginning_of_an_interrupted_upgrade(before: str, after: str):
     """The new member runs the new release, so the cluster is prepared for that release first."""
     simulated = built(before)
@@ -230,16 +230,16 @@ def test_a_member_can_join_at_the_beginning_of_an_interrupted_upgrade(before: st
 
 
 def test_a_member_can_join_only_after_a_downgrade_has_ended():
-    simulated = built("3.6.16")
+    simulated = built("3.6.18")
     three = simulated.wanted.members
-    wants(simulated, "3.5.35")
+    wants(simulated, "3.5.37")
     simulated.wanted = replace(simulated.wanted, members=(*three, change_cases.plain(3)))
     assert "etcd-3 cannot join while" in simulated.plan().refusals[0].what
     simulated.wanted = replace(simulated.wanted, members=three)
     settle(simulated)
     simulated.wanted = replace(simulated.wanted, members=(*three, change_cases.plain(3)))
     settle(simulated)
-    assert releases(simulated) == {"3.5.35"}
+    assert releases(simulated) == {"3.5.37"}
 
 
 def lost(simulated: SimulatedCluster, name: str) -> None:
@@ -247,7 +247,7 @@ def lost(simulated: SimulatedCluster, name: str) -> None:
 
 
 def test_a_stopped_cluster_starts_without_the_member_that_lost_its_data():
-    simulated = built("3.5.35")
+    simulated = built("3.5.37")
     stopped(simulated)
     lost(simulated, "etcd-2")
     found = simulated.plan()
@@ -279,9 +279,9 @@ def test_a_member_without_data_is_replaced_in_one_run_in_a_stopped_cluster():
 def test_the_recorded_last_release_does_not_count_as_a_changed_file():
     marker = Marker("dev", "etcd-0", "c1", (("etcd-0", "a1"),), "hash", 0)
     recorded = with_last_run(
-        marker_text(marker), LastRun(Version(3, 5, 35), "/data", "/bin", 700, "a1")
+        marker_text(marker), LastRun(Version(3, 5, 37), "/data", "/bin", 700, "a1")
     )
-    assert read_marker(recorded).last_run == LastRun(Version(3, 5, 35), "/data", "/bin", 700, "a1")
+    assert read_marker(recorded).last_run == LastRun(Version(3, 5, 37), "/data", "/bin", 700, "a1")
     assert without_last_run(recorded) == marker_text(marker)
 
 
@@ -301,7 +301,7 @@ def test_a_host_cannot_choose_the_program_that_its_service_starts():
 def test_a_replacement_starts_despite_the_longer_log_of_its_predecessor():
     """The guard compares `last_index` with the data, and the log of the replacement starts
     again."""
-    run = LastRun(Version(3, 5, 35), last_index=700, member_id="a1")
+    run = LastRun(Version(3, 5, 37), last_index=700, member_id="a1")
     before = Marker("dev", "etcd-0", "c1", (("etcd-0", "a1"),), "hash", 0)
     assert read_marker(with_last_run(marker_text(before), run)).last_index == 700
     after = replace(before, member_ids=(("etcd-0", "a2"),))
@@ -311,15 +311,15 @@ def test_a_replacement_starts_despite_the_longer_log_of_its_predecessor():
 @pytest.mark.parametrize(
     ("first", "target", "way"),
     [
-        ("3.5.35", "3.6.16", ["3.6.16"]),
-        ("3.5.16", "3.6.16", [str(RECOMMENDED[3, 5]), "3.6.16"]),
-        ("3.4.23", "3.7.3", [str(RECOMMENDED[3, 5]), str(RECOMMENDED[3, 6]), "3.7.3"]),
-        ("3.6.10", "3.7.3", [str(RECOMMENDED[3, 6]), "3.7.3"]),
-        ("3.6.11", "3.7.3", ["3.7.3"]),
-        ("3.6.16", "3.5.35", ["3.5.35"]),
-        ("3.1.10", "3.5.35", ["3.2.32", "3.3.27", "3.4.45", "3.5.35"]),
+        ("3.5.35", "3.6.18", ["3.6.18"]),
+        ("3.5.16", "3.6.18", [str(RECOMMENDED[3, 5]), "3.6.18"]),
+        ("3.4.23", "3.7.5", [str(RECOMMENDED[3, 5]), str(RECOMMENDED[3, 6]), "3.7.5"]),
+        ("3.6.10", "3.7.5", [str(RECOMMENDED[3, 6]), "3.7.5"]),
+        ("3.6.11", "3.7.5", ["3.7.5"]),
+        ("3.6.18", "3.5.37", ["3.5.37"]),
+        ("3.1.10", "3.5.37", ["3.2.32", "3.3.27", "3.4.45", "3.5.37"]),
         ("3.2.32", "3.4.23", ["3.2.32", "3.3.27", "3.4.23"]),
-        (str(RECOMMENDED[3, 5]), "3.6.16", [str(RECOMMENDED[3, 5]), "3.6.16"]),
+        (str(RECOMMENDED[3, 5]), "3.6.18", [str(RECOMMENDED[3, 5]), "3.6.18"]),
     ],
 )
 def test_an_upgrade_installs_the_releases_on_the_way(first: str, target: str, way: list[str]):
@@ -330,27 +330,27 @@ def test_an_upgrade_installs_the_releases_on_the_way(first: str, target: str, wa
 
 def test_the_user_names_the_directory_of_every_release_on_the_way():
     wanted = replace(cluster(), version=Version(3, 4, 23), source=Directory("/opt/etcd-3.4.23"))
-    assert upgrades(wanted, Version(3, 7, 3), Shelf()) == (Version(3, 7, 3),)
+    assert upgrades(wanted, Version(3, 7, 5), Shelf()) == (Version(3, 7, 5),)
     wanted = replace(wanted, source=Automatic())
-    assert upgrades(wanted, Version(3, 7, 3), Shelf(("/opt/etcd-3.7.3",))) == (Version(3, 7, 3),)
+    assert upgrades(wanted, Version(3, 7, 5), Shelf(("/opt/etcd-3.7.5",))) == (Version(3, 7, 5),)
 
 
 def test_a_minor_release_means_its_newest_patch_and_never_an_older_one():
     def chosen(text: str, now: str) -> str:
         return complete_release(text, replace(cluster(), version=Version.parse(now)), Shelf())
 
-    assert chosen("3.6", "3.5.35") == str(RECOMMENDED[3, 6])
+    assert chosen("3.6", "3.5.37") == str(RECOMMENDED[3, 6])
     assert chosen("3.6", "3.6.99") == "3.6.99"
-    assert chosen("3.6.16", "3.5.35") == "3.6.16"
+    assert chosen("3.6.18", "3.5.37") == "3.6.18"
     for unknown in ("3", "3.", "4.0", "latest"):
         with pytest.raises(SpecError, match="not a known release"):
-            chosen(unknown, "3.5.35")
+            chosen(unknown, "3.5.37")
 
 
 def test_an_upgrade_together_with_new_client_urls_is_prepared_like_any_other():
     """Until they restart, the members answer only at their earlier addresses."""
-    simulated = built("3.5.35")
-    wants(simulated, "3.6.16")
+    simulated = built("3.5.37")
+    wants(simulated, "3.6.18")
     inputs = simulated.inputs()
     statuses = tuple((earlier(name), each) for name, each in inputs.observed.etcd.statuses)
     etcd = replace(inputs.observed.etcd, statuses=statuses)
@@ -361,10 +361,10 @@ def test_an_upgrade_together_with_new_client_urls_is_prepared_like_any_other():
 
 def test_a_member_whose_disk_is_missing_keeps_its_release_during_an_upgrade():
     """When the disk is back, its data must be checked before the new release uses it."""
-    simulated = built("3.5.35")
+    simulated = built("3.5.37")
     stopped(simulated)
     lost(simulated, "etcd-2")
-    wants(simulated, "3.6.16")
+    wants(simulated, "3.6.18")
     steps = [each.step for each in simulated.plan().steps]
     installed = {name for step in steps if isinstance(step, InstallBinaries) for name in step.hosts}
     checked = [step.members for step in steps if isinstance(step, CheckStoredMembership)]

@@ -40,7 +40,7 @@ from tests.support.doubles.simulation import LineCut
 from tests.support.states import writing
 from tests.unit.clusters import cluster, without_tls
 
-HEAD = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 10.0.0.1}]\n"
+HEAD = "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: a, host: 10.0.0.1}]\n"
 ORDERS = RoleSpec("orders", (Grant(Access.READWRITE, "/orders/", "/orders0"),))
 AUTH = AuthSpec(
     True,

@@ -58,7 +58,7 @@ def test_a_member_that_would_not_start_is_refused_until_the_variable_is_set(
     (remedy,) = refusals("3.4.45")
     assert "{Environment: ETCD_UNSUPPORTED_ARCH=arm64}" in remedy
     assert not refusals("3.4.45", (("Environment", "ETCD_UNSUPPORTED_ARCH=arm64"),))
-    assert not refusals("3.5.36")
+    assert not refusals("3.5.37")
 
 
 def test_the_cluster_file_accepts_that_variable_and_no_other() -> None:

@@ -132,7 +132,7 @@ def test_every_command_on_a_page_exists(page: Path) -> None:
 
 COMPLETE: dict[str, Any] = {
     "name": "prod",
-    "etcd": {"version": "3.5.33", "source": {"directory": "./etcd"}},
+    "etcd": {"version": "3.5.37", "source": {"directory": "./etcd"}},
     "members": [{"name": "etcd-0", "host": "10.0.1.10"}],
 }
 
@@ -151,7 +151,7 @@ def test_every_excerpt_of_a_cluster_file_is_valid() -> None:
     assert len(parts) > 15
     for part in parts:
         if "spec" in part:  # of an EtcdCluster
-            spec = {"members": 3, "etcd": {"version": "3.6.16"}, **part["spec"]}
+            spec = {"members": 3, "etcd": {"version": "3.6.18"}, **part["spec"]}
             resource = {"metadata": {"uid": "1", "generation": 1}, "spec": spec}
             load(file_text(resource, ResourceName("default", "demo"), ""))
             continue

@@ -19,7 +19,7 @@ PHRASES = {
     r"\bworks, but \S+ needs attention\b": "is up, but has 1 error",
     r"\b(an)?other known reason\b": "the reason itself",
     r"\bleast loss\b": "Fix what doctor finds",
-    r"\bPlan: [^:.]+(\.\d+)* – ": "what has happened, such as Upgraded to 3.6.16",
+    r"\bPlan: [^:.]+(\.\d+)* – ": "what has happened, such as Upgraded to 3.6.18",
 }
 # A paraphrase, and what to write.
 TERMS = {
@@ -126,7 +126,7 @@ def test_messages_help_dashboard_and_docs_are_in_the_words_of_an_operator():
         "{name} works, but {where} needs attention",
         "A member ends for another known reason",
         "Repair it, least loss first.",
-        "Plan: upgrade 3.6.16 – save a snapshot",
+        "Plan: upgrade 3.6.18 – save a snapshot",
     ],
 )
 def test_a_phrase_is_found_across_the_values_of_a_message(message):

@@ -18,7 +18,7 @@ def run(line):
     with contextlib.redirect_stdout(said), contextlib.redirect_stderr(said):
         return run_command(), said.getvalue()
 
-open("cluster.yaml", "w").write(run("init --namespace etcd --etcd-version 3.6.16")[1])
+open("cluster.yaml", "w").write(run("init --namespace etcd --etcd-version 3.6.18")[1])
 results, failed = {line: run(line) for line in json.load(sys.stdin)}, []
 for each in pkgutil.walk_packages(etcdpilot.__path__, "etcdpilot."):
     try:
@@ -31,7 +31,7 @@ WORKING = (
     "--help",
     "schema",
     "operator manifests --image a/b:1",
-    "init 10.0.0.1 --etcd-version 3.6.16",
+    "init 10.0.0.1 --etcd-version 3.6.18",
 )
 NEEDING = (
     *("status", "doctor", "apply --yes", "status --pods a/b", "doctor -f etcdcluster/a/b"),

@@ -71,7 +71,8 @@ def test_a_new_cluster_gets_a_release_without_warnings() -> None:
     assert choices()[0] == NEWEST[0] and set(RECOMMENDED.values()) - {Version(3, 4, 45)} <= {
         *choices()
     }
-    assert all(is_suitable(each) and not warnings_when_building(each) for each in choices())
+    assert all(map(is_suitable, choices()))
+    assert tuple(each for each in choices() if not warnings_when_building(each)) == NEWEST
 
 
 def test_an_installed_etcd_is_used_without_network_access(
@@ -87,9 +88,9 @@ def test_a_program_with_another_name_than_etcd_is_not_used(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Members start the program `etcd` beside it, which may be another one."""
-    monkeypatch.setattr(local_binaries, "version_of", lambda _: Version(3, 7, 3))
+    monkeypatch.setattr(local_binaries, "version_of", lambda _: Version(3, 7, 5))
     monkeypatch.setenv("PATH", str(tmp_path))
-    program, link = tmp_path / "etcd-3.7.3", tmp_path / "etcd"
+    program, link = tmp_path / "etcd-3.7.5", tmp_path / "etcd"
     program.write_bytes(b"\x7fELF")
     program.chmod(0o755)
     link.symlink_to(program)
@@ -107,7 +108,7 @@ def test_if_one_source_of_etcd_fails_the_next_is_tried(
     monkeypatch: pytest.MonkeyPatch, way: str
 ) -> None:
     module, name = (packages, "from_distribution") if way == "packages" else (automatic, way)
-    monkeypatch.setattr(module, name, lambda *_: binary("3.6.17", way))
+    monkeypatch.setattr(module, name, lambda *_: binary("3.6.18", way))
     monkeypatch.setattr(automatic, "on_path", lambda: iter([binary("3.5.16")]))
     assert automatic.choose_etcd().source_text == way
 

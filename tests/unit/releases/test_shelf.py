@@ -54,7 +54,7 @@ def test_directories_of_one_release_and_of_several_can_be_mixed(tmp_path: Path):
     [
         (("3.2.21", "3.4.23"), "3.2 and 3.4."),
         (("3.5.35",), r"3.5 \(3.5.32 or newer\)."),
-        (("3.6.16",), "3.6.17."),
+        (("3.6.16",), "3.6.18."),
     ],
 )
 def test_every_missing_release_is_named_at_once(tmp_path, without, named):
@@ -64,14 +64,14 @@ def test_every_missing_release_is_named_at_once(tmp_path, without, named):
 
 
 def test_programs_of_another_architecture_are_known_by_their_directory(tmp_path: Path):
-    for release in ("3.4.45", "3.5.36"):
+    for release in ("3.4.45", "3.5.37"):
         program = tmp_path / f"etcd-v{release}-linux-arm64" / "etcd"
         program.parent.mkdir(mode=0o755)
         program.write_bytes(b"not for this processor")
         program.chmod(0o755)
-    assert way("3.3.27", "3.5", str(tmp_path)) == ["3.4.45", "3.5.36"]
+    assert way("3.3.27", "3.5", str(tmp_path)) == ["3.4.45", "3.5.37"]
 
 
 def test_the_way_to_3_7_needs_a_late_3_6(tmp_path: Path):
     with pytest.raises(Refused, match=r"also needs etcd 3\.6 \(3\.6\.11 or newer\)"):
-        way("3.5.35", "3.7.3", with_releases(tmp_path, "3.6.10", "3.7.3"))
+        way("3.5.35", "3.7.5", with_releases(tmp_path, "3.6.10", "3.7.5"))

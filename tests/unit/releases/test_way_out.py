@@ -28,9 +28,9 @@ from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
 from lab.support.paths import ROOT
 from tests.unit.clusters import cluster
 
-RELEASE = Version(3, 6, 16)
-WITH_MODULES = b"\x7fELF dep\tgo.etcd.io/etcd/api/v3\tv3.6.16\th1:"
-OF_A_DISTRIBUTION = b"\x7fELF 3.0.03.6.16unknown"
+RELEASE = Version(3, 6, 18)
+WITH_MODULES = b"\x7fELF dep\tgo.etcd.io/etcd/api/v3\tv3.6.18\th1:"
+OF_A_DISTRIBUTION = b"\x7fELF 3.0.03.6.18unknown"
 
 
 def test_all_http_goes_through_httpx2_with_our_tls_settings():
@@ -129,9 +129,9 @@ def test_binaries_for_hosts_need_not_run_on_this_machine(tmp_path, monkeypatch, 
     for name in ("etcd", "etcdctl"):
         (tmp_path / name).write_bytes(content)
     assert checked_directory(tmp_path, RELEASE, HERE) == tmp_path
-    assert keep_programs(tmp_path, RELEASE, HERE, "a").name.startswith("3.6.16-")
+    assert keep_programs(tmp_path, RELEASE, HERE, "a").name.startswith("3.6.18-")
     with pytest.raises(SpecError):
-        keep_programs(tmp_path, Version(3, 5, 35), HERE, "b")
+        keep_programs(tmp_path, Version(3, 5, 37), HERE, "b")
 
 
 def test_a_binary_that_must_run_here_names_the_mount_that_forbids_it(tmp_path, monkeypatch):

@@ -71,8 +71,8 @@ def test_the_settings_written_for_a_program_can_be_read_back(program: Program):
         ("3.5.16", "1.34", False),
         ("3.5.16", "1.35", True),
         ("3.4.45", "1.35", True),
-        ("3.6.16", "1.36", False),
-        ("3.7.3", "1.34", False),
+        ("3.6.18", "1.36", False),
+        ("3.7.5", "1.34", False),
     ],
 )
 def test_an_etcd_release_that_is_too_old_for_kubernetes_gets_a_warning(

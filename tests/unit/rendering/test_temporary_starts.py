@@ -16,7 +16,7 @@ from etcdpilot.rendering.stand_in import stand_in_options
 
 @pytest.mark.parametrize(
     ("release", "kept"),
-    [("3.4.37", {"debug", "enable-v2"}), ("3.5.30", {"enable-v2"}), ("3.6.16", set())],
+    [("3.4.37", {"debug", "enable-v2"}), ("3.5.30", {"enable-v2"}), ("3.6.18", set())],
 )
 def test_a_stand_in_gets_no_flag_that_its_release_does_not_have(release, kept):
     running = {"name": "a", "debug": "false", "enable-v2": "true", "home": "/x"}

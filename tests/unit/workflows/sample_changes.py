@@ -50,7 +50,7 @@ def file(tmp_path: Path) -> Path:
         local_file(
             "dev",
             members,
-            version="3.5.35",
+            version="3.5.37",
             etcd_dir="/opt/etcd",
             timers="loopback",
             tls=True,
@@ -66,7 +66,7 @@ def plan_of(members: Membership, *steps: ProbePeer) -> Plan:
 
 def status_with(members: Membership) -> Status:
     rows = tuple(MemberRow(name, "1", state.value, (), ()) for name, state in members.states)
-    return Status("dev", "1", 1, "etcd-0", members.quorum, "3.5.35", rows, ())
+    return Status("dev", "1", 1, "etcd-0", members.quorum, "3.5.37", rows, ())
 
 
 async def planned(site: ClusterContext) -> Plan:

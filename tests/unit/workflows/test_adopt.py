@@ -372,7 +372,7 @@ def test_a_repeated_migration_still_says_what_kubeadm_needs(
     """After an interruption, the cluster file may not contain the old members any more."""
     monkeypatch.setattr("etcdpilot.cli.migrate.change_cluster", lambda *_: None)
     file, state = tmp_path / "cluster.yaml", StateFolder(tmp_path / "state")
-    file.write_text("name: prod\netcd: {version: 3.6.17}\nmembers: [{name: b, host: 10.0.0.2}]\n")
+    file.write_text("name: prod\netcd: {version: 3.6.18}\nmembers: [{name: b, host: 10.0.0.2}]\n")
     pod = replace(SERVICE, unit="/etc/kubernetes/manifests/etcd.yaml")
     writing(state).write(MACHINES, [document_of(member(0, service=pod))])
     words = ["migrate", "--to", "10.0.0.2", "--yes", "-f", str(file), "--state", str(state.root)]
@@ -435,7 +435,7 @@ def test_members_that_were_started_by_hand_move_into_their_services(
 def test_a_restart_does_not_upgrade_members_that_were_started_by_hand() -> None:
     """An interrupted `restart` has written their files, and then the cluster file has changed."""
     inputs = by_hand(formed(), files=True)
-    newer = replace(inputs, wanted=replace(inputs.wanted, version=Version(3, 6, 16)))
+    newer = replace(inputs, wanted=replace(inputs.wanted, version=Version(3, 6, 18)))
     kinds = {type(each.step) for each in restart_plan(newer).steps}
     assert MoveIntoService in kinds and not kinds & {InstallBinaries, WriteFiles}
 

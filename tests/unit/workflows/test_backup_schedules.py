@@ -312,7 +312,7 @@ def test_no_schedule_is_missing_while_members_take_the_backups(tmp_path: Path) -
 
 ON_HOSTS = """\
 name: prod
-etcd: {version: 3.6.17}
+etcd: {version: 3.6.18}
 members: [{name: a, host: 10.0.0.1}]
 """
 

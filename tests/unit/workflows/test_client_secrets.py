@@ -16,11 +16,11 @@ from etcdpilot.workflows.context.cluster_file import interpret
 
 IN_PODS = """\
 name: prod
-etcd: {version: 3.6.16}
+etcd: {version: 3.6.18}
 hosts: {kind: kubernetes, kubernetes: {namespace: etcd}}
 members: 3
 """
-ON_HOSTS = "name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: a.example.org}]\n"
+ON_HOSTS = "name: prod\netcd: {version: 3.6.18}\nmembers: [{name: a, host: a.example.org}]\n"
 
 
 def selected(text: str, folder: Path) -> Cluster:

@@ -77,7 +77,7 @@ VARIANTS = {
     "restart": ["--member etcd-1", "--member etcd-0 --member etcd-1"],
     "restore": ["--lost etcd-1", "--keep-revisions", "--cancel"],
     "up": [],
-    "upgrade 3.6.17": ["--etcd-dir new", "--drop-v2", "--drop-v2 --v2-export keys.json"],
+    "upgrade 3.6.18": ["--etcd-dir new", "--drop-v2", "--drop-v2 --v2-export keys.json"],
 }
 
 
@@ -94,7 +94,7 @@ def cluster(file, monkeypatch):
     monkeypatch.setattr("etcdpilot.cli.member.require_records", lambda *_: None)
     monkeypatch.setattr("etcdpilot.workflows.members.v2_store.read_export", lambda _: frozenset())
     monkeypatch.chdir(file.parent)
-    text = set_version(file.read_text(), "3.5.35")
+    text = set_version(file.read_text(), "3.5.37")
     file.write_text(set_option(text, "enable-v2", "true"))
     return select_cluster(str(file), None)
 

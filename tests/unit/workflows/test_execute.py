@@ -368,7 +368,7 @@ async def test_the_directory_of_a_release_is_relative_to_the_current_directory(
         (file.parent, "./etcd-new", "etcd-new"),
     ]:
         monkeypatch.chdir(folder)
-        edit = upgrade_to("3.5.36", typed).edit
+        edit = upgrade_to("3.5.37", typed).edit
         assert edit is not None
         assert f"directory: {written}}}" in await edit(current)
 
@@ -378,7 +378,7 @@ async def test_an_upgrade_on_this_machine_finds_the_release_unless_a_user_chose_
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(file.parent))
     binaries = file.parent / "etcdpilot" / "binaries"
-    old, new = (binaries / f"{release}-{HERE}-x" for release in ("3.5.30", "3.5.36"))
+    old, new = (binaries / f"{release}-{HERE}-x" for release in ("3.5.30", "3.5.38"))
     for folder in (old, new):
         folder.mkdir(parents=True)
         (folder / "etcd").write_text("")
@@ -391,10 +391,10 @@ async def test_an_upgrade_on_this_machine_finds_the_release_unless_a_user_chose_
         return await edit(CurrentFile(file, text, wanted, StateFolder(file.parent)))
 
     with pytest.raises(SpecError, match="you have chosen, in /opt/etcd"):
-        await edited_for("3.5.36")
-    file.write_text(file.read_text().replace("/opt/etcd", str(old)).replace("3.5.35", "3.5.30"))
-    text = await edited_for("3.5.36")
-    assert f"directory: {new}}}" in text and "version: 3.5.36" in text
+        await edited_for("3.5.38")
+    file.write_text(file.read_text().replace("/opt/etcd", str(old)).replace("3.5.37", "3.5.30"))
+    text = await edited_for("3.5.38")
+    assert f"directory: {new}}}" in text and "version: 3.5.38" in text
 
 
 @pytest.mark.parametrize(("formed", "is_saved"), [(True, True), (False, True), (False, False)])

@@ -22,7 +22,7 @@ from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external import endpoints_of, names_of
 from etcdpilot.workflows.context.external import option_for
 
-OURS = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"
+OURS = "name: prod\netcd: {version: 3.5.37}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"
 GIVEN = ClusterOptions(("https://10.9.9.9:2379",))
 
 

@@ -70,7 +70,7 @@ def inputs(states: str, *, newcomer: str = "", suffix: str = "") -> PlanningInpu
 
 def status(member_id: int, leader: int, *, learner: bool) -> MemberStatus:
     header = Header(1, member_id, 1, 1)
-    return MemberStatus(header, "3.6.16", 1, 1, leader, 1, 1, 1, learner, ())
+    return MemberStatus(header, "3.6.18", 1, 1, leader, 1, 1, 1, learner, ())
 
 
 def steps(plan: object) -> list[str]:
@@ -133,9 +133,9 @@ def test_an_address_changes_only_while_the_other_members_have_quorum() -> None:
 
 def test_the_instructions_contain_the_command_that_starts_the_new_member() -> None:
     peers = {name: (url,) for name, url in URLS.items()}
-    new = Newcomer("d", URLS["d"], peers, "https://10.0.0.1:2379", URLS["a"], "3.6.16")
+    new = Newcomer("d", URLS["d"], peers, "https://10.0.0.1:2379", URLS["a"], "3.6.18")
     text = "\n".join(start_instructions(new))
-    assert "etcd 3.6.16 on 10.0.0.4" in text
+    assert "etcd 3.6.18 on 10.0.0.4" in text
     assert "--initial-cluster-state=existing" in text
     assert f"--initial-cluster=a={URLS['a']},b={URLS['b']},c={URLS['c']},d={URLS['d']}" in text
     assert "--advertise-client-urls=https://10.0.0.4:2379" in text
@@ -144,7 +144,7 @@ def test_the_instructions_contain_the_command_that_starts_the_new_member() -> No
 
 def test_a_member_with_a_host_name_listens_on_all_addresses() -> None:
     url = "http://etcd-d.example:2380"
-    new = Newcomer("d", url, {"d": (url,)}, "http://10.0.0.1:2379", URLS["a"], "3.6.16")
+    new = Newcomer("d", url, {"d": (url,)}, "http://10.0.0.1:2379", URLS["a"], "3.6.18")
     assert "--listen-peer-urls=http://0.0.0.0:2380" in "\n".join(start_instructions(new))
 
 

@@ -10,9 +10,9 @@ from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.schedules import expects_backups
 from etcdpilot.workflows.context.initial_retention import with_retention
 
-EXISTING = "name: shop\netcd: {version: 3.6.16}\nmembers: [{name: a, host: 192.0.2.1}]\n"
-ON_HOSTS = init_file(["192.0.2.1"], name="shop", version="3.6.16")
-IN_PODS = pods_file("db", name="shop", version="3.6.16", context="", image="")
+EXISTING = "name: shop\netcd: {version: 3.6.18}\nmembers: [{name: a, host: 192.0.2.1}]\n"
+ON_HOSTS = init_file(["192.0.2.1"], name="shop", version="3.6.18")
+IN_PODS = pods_file("db", name="shop", version="3.6.18", context="", image="")
 
 
 @pytest.mark.parametrize("text", [ON_HOSTS, IN_PODS], ids=["hosts", "pods"])

@@ -359,7 +359,7 @@ DEAD = tuple(AutomaticChange(Action.REPLACE, f"etcd-{number}", "8e9e") for numbe
 
 ON_HOSTS = """\
 name: prod
-etcd: {version: 3.6.17}
+etcd: {version: 3.6.18}
 members: [{name: etcd-0, host: 10.0.0.1}, {name: etcd-1, host: 10.0.0.8}]
 """
 

@@ -348,7 +348,7 @@ def test_a_snapshot_that_fills_the_quota_is_refused_and_one_near_it_gets_a_warni
         ("3.5.9", False),
         ("3.5.10", True),
         ("3.6.0", True),
-        ("3.7.3", True),
+        ("3.7.5", True),
     ],
 )
 def test_the_revision_can_be_increased_only_with_releases_that_support_it(

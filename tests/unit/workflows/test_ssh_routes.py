@@ -137,7 +137,7 @@ async def test_a_member_of_a_cluster_file_is_not_looked_for_here_while_its_host_
     async def connect(_):
         raise HostFailed("a", "It is off.")
 
-    wanted = load("name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: db}]").spec
+    wanted = load("name: prod\netcd: {version: 3.6.18}\nmembers: [{name: a, host: db}]").spec
     url = f"http://{address}:2379"
     wanted = replace(wanted, members=(replace(wanted.members[0], advertise_client_urls=(url,)),))
     hosts = cluster_hosts.ClusterHosts(wanted, connect)
@@ -151,7 +151,7 @@ async def test_a_member_of_a_cluster_file_is_not_looked_for_here_while_its_host_
 async def test_a_member_on_this_machine_needs_no_login_to_be_reached_by_its_name(monkeypatch):
     monkeypatch.setattr(route_hints.socket, "gethostname", lambda: "alias.example")
     monkeypatch.setattr(route_hints, "has_jump", lambda member: False)
-    wanted = load("name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: alias}]").spec
+    wanted = load("name: prod\netcd: {version: 3.6.18}\nmembers: [{name: a, host: alias}]").spec
     hosts = cluster_hosts.ClusterHosts(wanted, AsyncMock(side_effect=HostFailed("a", "No key.")))
 
     await hosts.routes.open(may_run=False)

@@ -9,6 +9,7 @@ from etcdpilot.diagnosing.pods.pod_rules import with_pod_gaps
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
+from etcdpilot.model.etcd.releases import CHECKED_ON, FRESH_FOR
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.backups import HashResult
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
@@ -57,6 +58,12 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield from missing("whether all members hold the same data", answering, "hash")
     if answering:
         yield from deep_gaps(evidence)
+        yield from release_gaps(evidence)
+
+
+def release_gaps(evidence: ClusterEvidence) -> Iterator[str]:
+    if evidence.now.date() > CHECKED_ON + FRESH_FOR:
+        yield f"bugs of etcd that were fixed after {CHECKED_ON}: a newer etcdpilot may know them"
 
 
 def backup_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:

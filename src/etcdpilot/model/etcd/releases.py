@@ -1,5 +1,5 @@
 """Releases of etcd that should not be used, and why. Source: etcd's changelogs and security
-advisories up to July 2026.
+advisories up to `CHECKED_ON`.
 
 New clusters with a bad release get a warning, because users may need to rebuild an existing one.
 Upgrades to a bad release are refused. Releases that are newer than this table may be used, but
@@ -8,11 +8,15 @@ Upgrades to a bad release are refused. Releases that are newer than this table m
 
 from __future__ import annotations
 
+from datetime import date, timedelta
+
 from msgspec import Struct
 
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 Line = tuple[int, int]
+CHECKED_ON = date(2026, 12, 28)
+FRESH_FOR = timedelta(days=45)  # etcd publishes patches about once a month
 NEVER = 10_000  # as `fixed`: the line ended with this bug
 
 
@@ -43,17 +47,14 @@ LAST_OF_OLD = {(3, 1): Version(3, 1, 20), (3, 2): Version(3, 2, 32), (3, 3): Ver
 # The last patch of a line that is no longer maintained.
 ENDED = {(3, 4): ("June 2026", Version(3, 4, 45))}
 
-# The newest patch of each line when this release of etcdpilot was made. Those of maintained
-# lines have no known flaw.
+# The newest patch of each line on `CHECKED_ON`. The tests run those of the maintained lines.
+# Every older patch has a flaw below.
 RECOMMENDED = {
     (3, 4): Version(3, 4, 45),
-    (3, 5): Version(3, 5, 36),
-    (3, 6): Version(3, 6, 17),
-    (3, 7): Version(3, 7, 4),
+    (3, 5): Version(3, 5, 37),
+    (3, 6): Version(3, 6, 18),
+    (3, 7): Version(3, 7, 5),
 }
-
-# The newest patch of each maintained line that the tests have run with.
-TESTED = {(3, 5): Version(3, 5, 35), (3, 6): Version(3, 6, 16), (3, 7): Version(3, 7, 3)}
 
 OLDEST_MAINTAINED: Line = min(RECOMMENDED.keys() - ENDED.keys())
 NEWEST_KNOWN = max(RECOMMENDED.values())
@@ -91,6 +92,10 @@ UPDATE_PROMOTES = "updating a learner's URLs promotes it"
 CRL_BYPASS = (
     "with listen-client-http-urls, the gRPC port accepts revoked certificates (GHSA-3wh4-j44w-pg92)"
 )
+UNSYNCED_DEFRAG = "a defragmentation is not synced to the disk, so a power cut can undo it"
+UNSYNCED_SNAPSHOT = "a snapshot from the leader is not synced to the disk"
+RANGE_BYPASS = "an empty range_end gives access to more keys than the user's permission"
+FORCE_NEW_BREAKS = "force-new-cluster can break a member whose database is ahead of its WAL"
 STALE_READS = "linearizable reads can be stale after a pause or a change of leader"
 
 # The most severe first: lost or different data, then access, then operations.
@@ -118,10 +123,15 @@ FLAWS = (
     Flaw((3, 5), 0, 33, WATCH_LEAK),
     Flaw((3, 5), 0, 33, HANDSHAKES),
     Flaw((3, 5), 8, 32, CRL_BYPASS),
+    Flaw((3, 5), 0, 37, RANGE_BYPASS),
+    Flaw((3, 5), 0, 36, "permissions are not checked while an alarm is active"),
     Flaw((3, 5), 0, 28, ONLY_LEADER_PROMOTES),
     Flaw((3, 5), 0, 30, ADD_WHILE_DOWN),
     Flaw((3, 5), 0, 31, UPDATE_PROMOTES),
     Flaw((3, 5), 28, 29, NO_MEMBER_LIST),
+    Flaw((3, 5), 0, 35, UNSYNCED_SNAPSHOT),
+    Flaw((3, 5), 0, 36, FORCE_NEW_BREAKS),
+    Flaw((3, 5), 0, 37, UNSYNCED_DEFRAG),
     Flaw(
         (3, 5),
         0,
@@ -135,13 +145,21 @@ FLAWS = (
     Flaw((3, 6), 0, 14, WATCH_LEAK),
     Flaw((3, 6), 0, 14, HANDSHAKES),
     Flaw((3, 6), 0, 13, CRL_BYPASS),
+    Flaw((3, 6), 0, 18, RANGE_BYPASS),
     Flaw((3, 6), 0, 6, "force-new-cluster keeps learners"),
     Flaw((3, 6), 0, 6, ONLY_LEADER_PROMOTES),
     Flaw((3, 6), 0, 11, ADD_WHILE_DOWN),
     Flaw((3, 6), 0, 12, UPDATE_PROMOTES),
     Flaw((3, 6), 9, 10, NO_MEMBER_LIST),
+    Flaw((3, 6), 0, 15, UNSYNCED_SNAPSHOT),
+    Flaw((3, 6), 0, 17, FORCE_NEW_BREAKS),
+    Flaw((3, 6), 0, 18, UNSYNCED_DEFRAG),
     Flaw((3, 7), 0, 1, WATCH_LEAK),
     Flaw((3, 7), 0, 1, HANDSHAKES),
+    Flaw((3, 7), 0, 5, RANGE_BYPASS),
+    Flaw((3, 7), 0, 2, UNSYNCED_SNAPSHOT),
+    Flaw((3, 7), 0, 4, FORCE_NEW_BREAKS),
+    Flaw((3, 7), 0, 5, UNSYNCED_DEFRAG),
 )
 
 
@@ -169,14 +187,10 @@ def is_suitable(version: Version) -> bool:
 
 
 def choices() -> tuple[Version, ...]:
-    """The releases that a new cluster may get, the best first. Older ones follow, because a mirror
-    may not have the newest yet."""
-    return tuple(
-        Version(*newest.line, patch)
-        for newest in NEWEST
-        for patch in range(newest.patch, -1, -1)
-        if not flaws_of(Version(*newest.line, patch))
-    )
+    """The releases that a new cluster may get, the best first. A few older ones follow, because
+    a mirror may not have the newest yet."""
+    recent = (Version(*newest.line, newest.patch - age) for newest in NEWEST for age in range(5))
+    return tuple(filter(is_suitable, recent))
 
 
 def warnings_when_building(version: Version) -> tuple[str, ...]:

@@ -174,7 +174,7 @@ async def test_a_check_does_not_wait_for_the_former_host_of_a_member(
     )
     observed = EtcdObservation(
         Known(entries),
-        (("a", Known(simulated_status(Header(1, 1, 1, 1), "3.5.35", 1, False))), ("b", SILENT)),
+        (("a", Known(simulated_status(Header(1, 1, 1, 1), "3.5.37", 1, False))), ("b", SILENT)),
     )
 
     async def ask(connection: object, patience: float) -> EtcdObservation:
@@ -205,7 +205,7 @@ def test_long_messages_are_wrapped_only_on_a_terminal_and_commands_never(
 
 
 def test_the_table_shows_lag_and_quota_use_and_versions_only_if_they_differ() -> None:
-    def row(name: str, applied: int | None, version: str = "3.6.16") -> MemberRow:
+    def row(name: str, applied: int | None, version: str = "3.6.18") -> MemberRow:
         urls = ("https://10.0.1.10:2379",)
         sizes = {"db_size": 300 << 20, "db_size_quota": 1 << 30} if applied else {}
         return MemberRow(name, "1", "voting", urls, urls, version, applied_index=applied, **sizes)
@@ -214,4 +214,4 @@ def test_the_table_shows_lag_and_quota_use_and_versions_only_if_they_differ() ->
     head, *lines = members_table(rows).splitlines()
     assert [line.split()[2] for line in lines] == ["0", "40", "0", "-"]
     assert "29%" in lines[0] and "VERSION" not in head and max(map(len, lines)) <= 80
-    assert "3.5.35" in members_table((*rows, row("e", 100, "3.5.35")))
+    assert "3.5.37" in members_table((*rows, row("e", 100, "3.5.37")))

@@ -27,12 +27,12 @@ def terminal(monkeypatch):
 def test_optional_columns_give_way_in_their_order(terminal):
     name = "etcd/20261217T191118Z-10-2b0a4eb0"
     head = ("taken at", "revision", "keys", "size", "member", "etcd", "test restore", "name")
-    rows = [("2026-12-17 19:11:18", "10", "5", "20.0 KiB", "etcd-0", "3.6.17", "never", name)]
+    rows = [("2026-12-17 19:11:18", "10", "5", "20.0 KiB", "etcd-0", "3.6.18", "never", name)]
     assert terminal(80, head, rows, OPTIONAL) == [
         "TAKEN AT             KEYS  SIZE      NAME",
         f"2026-12-17 19:11:18  5     20.0 KiB  {name}",
     ]
-    assert "3.6.17" in terminal(120, head, rows, OPTIONAL)[1]
+    assert "3.6.18" in terminal(120, head, rows, OPTIONAL)[1]
 
 
 def test_a_long_cell_gets_a_line_of_its_own_and_widens_no_other_row(terminal):

@@ -88,7 +88,7 @@ def test_the_priority_marks_a_fatal_line_in_the_invocation_after_a_stop():
 
 
 def test_an_unknown_panic_is_blamed_on_a_skipped_release():
-    lines = ('{"msg":"starting an etcd server","etcd-version":"3.7.3"}', LINES["CLU-038"])
+    lines = ('{"msg":"starting an etcd server","etcd-version":"3.7.5"}', LINES["CLU-038"])
     assert first(*lines, data={"version": "3.4"}).rule == "DATA-019"
     assert first(*lines, data={"version": "3.6"}).rule == "CLU-038"
     assert first(*lines, data={"version": "3.0"}).rule == "CLU-038"

@@ -114,8 +114,8 @@ def test_proxy_variables_count_as_in_go(host, no_proxy, expected, monkeypatch):
     [
         ("3.5.1", (), 250, True),
         ("3.5.1", (), 200, False),
-        ("3.6.16", (), 250, False),
-        ("3.6.16", ("--max-concurrent-streams=100",), 100, True),
+        ("3.6.18", (), 250, False),
+        ("3.6.18", ("--max-concurrent-streams=100",), 100, True),
     ],
 )
 def test_a_silent_gateway_is_reported_if_watches_fill_it(version, flags, streams, is_full):

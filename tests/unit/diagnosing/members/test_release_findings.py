@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from copy import replace
+from datetime import UTC, datetime, time, timedelta
 
 import pytest
 from click.testing import CliRunner
@@ -13,7 +14,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.console.documents import finding_document
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.summary.gaps import gaps
-from etcdpilot.model.etcd.releases import NEWEST_KNOWN, RECOMMENDED, flaws_of
+from etcdpilot.model.etcd.releases import CHECKED_ON, NEWEST_KNOWN, RECOMMENDED, flaws_of
 from etcdpilot.model.etcd.v2_api import COST_OF_DEFAULT
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
@@ -64,6 +65,19 @@ def test_a_release_that_the_table_lacks_is_a_finding(release, severity):
 
 def test_the_newest_known_releases_are_no_finding():
     assert findings_for(str(NEWEST_KNOWN)) == findings_for(str(RECOMMENDED[3, 5])) == {}
+
+
+def test_no_older_patch_passes_for_flawless():
+    for newest in RECOMMENDED.values():
+        assert all(flaws_of(Version(*newest.line, patch)) for patch in range(newest.patch))
+    assert "VER-001" in findings_for(str(Version(*NEWEST_KNOWN.line, NEWEST_KNOWN.patch - 1)))
+
+
+@pytest.mark.parametrize(("days", "is_named"), [(10, False), (60, True)])
+def test_an_old_table_of_releases_is_named_as_a_gap(days, is_named):
+    now = datetime.combine(CHECKED_ON + timedelta(days=days), time(), UTC)
+    unchecked = map(str, gaps(replace(cluster_evidence(), now=now)))
+    assert any(str(CHECKED_ON) in each for each in unchecked) == is_named
 
 
 def test_json_and_explain_list_every_known_bug():

@@ -215,7 +215,7 @@ def test_a_container_must_start_at_boot_and_with_its_volume(tmp_path, engine, ex
 
 
 @pytest.mark.parametrize(
-    "engine", [Engine("store", service="etcd"), replace(OF_UNIT, unit_image="etcd:v3.7.3")]
+    "engine", [Engine("store", service="etcd"), replace(OF_UNIT, unit_image="etcd:v3.7.5")]
 )
 def test_advice_to_recreate_a_container_names_the_image_that_runs(engine):
     assert "etcd:v3.5.30" in str(replace(engine, image="etcd:v3.5.30").with_changes)

@@ -34,7 +34,7 @@ def status(down: tuple[str, ...] = (), leader: str | None = "etcd-0") -> Status:
             "down" if name in down else "voting",
             ("https://10.0.0.1:2380",),
             ("https://10.0.0.1:2379",),
-            version="3.6.17",
+            version="3.6.18",
             db_size=2**20,
             db_size_in_use=2**19,
             is_leader=name == leader,
@@ -44,7 +44,7 @@ def status(down: tuple[str, ...] = (), leader: str | None = "etcd-0") -> Status:
         )
         for place, name in enumerate(NAMES)
     )
-    return Status("prod", "1", 7, leader, Quorum(3, 3 - len(down)), "3.6.17", rows, ())
+    return Status("prod", "1", 7, leader, Quorum(3, 3 - len(down)), "3.6.18", rows, ())
 
 
 @pytest.fixture

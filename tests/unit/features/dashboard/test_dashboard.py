@@ -364,7 +364,7 @@ def test_secrets_are_shown_only_on_request(cluster: WatchedCluster, show: str) -
 
 @pytest.mark.parametrize("do", TITLES)
 def test_every_action_shows_a_command_that_exists(do: str) -> None:
-    action = DashboardAction(do, "etcd-1", version="3.6.17", backup="latest", phase="trusted")
+    action = DashboardAction(do, "etcd-1", version="3.6.18", backup="latest", phase="trusted")
     words = list(action.command.words)
     command: click.Command = main
     with click.Context(main, obj={"file": None, "state": None, "output": None}) as context:

@@ -20,7 +20,7 @@ from tests.unit.features.dashboard.sample_dashboard import status
 
 MANAGED = {
     "name": "prod",
-    "etcd": {"version": "3.6.17"},
+    "etcd": {"version": "3.6.18"},
     "members": [{"name": "a", "host": "10.0.0.1"}],
 }
 

@@ -59,7 +59,7 @@ def told(*statuses: RecordedStatus) -> list[str]:
 
 def test_the_last_status_of_an_earlier_release_is_read(path: Path) -> None:
     members = [
-        {"is": "MemberSight", "name": name, "state": "voting", "id": f"{n}", "version": "3.6.17"}
+        {"is": "MemberSight", "name": name, "state": "voting", "id": f"{n}", "version": "3.6.18"}
         for n, name in enumerate(NAMES, 1)
     ]
     fields = {"quorum": "holds", "leader": "etcd-0", "members": members, "alarms": []}
@@ -100,7 +100,7 @@ def test_a_replacement_and_an_upgrade_of_a_member_that_was_down_are_events() -> 
         "etcd-2 left the cluster",
         "etcd-2 runs as a learner",
         "etcd-2 was promoted to a voter",
-        "etcd-2 runs etcd 3.7.0, after 3.6.17",
+        "etcd-2 runs etcd 3.7.0, after 3.6.18",
     ]
 
 

@@ -185,7 +185,7 @@ def test_a_recorded_plan_counts_a_survivor_and_its_event_says_what_it_changes(cl
     assert run_happening(upgrade, cluster).what == "Upgraded to 3.6.16"
 
 
-@pytest.mark.parametrize(("before", "deed"), [("3.6.9", "Upgraded"), ("3.6.17", "Downgraded")])
+@pytest.mark.parametrize(("before", "deed"), [("3.6.9", "Upgraded"), ("3.6.18", "Downgraded")])
 def test_the_event_of_another_patch_release_has_its_direction(cluster, before, deed):
     restart = RestartMember("etcd-0", f"it runs etcd {before}, not 3.6.16")
     record = RunRecord(StateFolder(cluster.root), "upgrade 3.6.16", lambda: NOW)

@@ -49,7 +49,7 @@ def test_an_environment_file_is_read_or_named(tmp_path, name, text):
 
 def test_the_environment_file_of_docker_run_is_named_until_it_is_passed(tmp_path):
     script, variables = tmp_path / "start.sh", tmp_path / "member.env"
-    script.write_text("#!/bin/sh\ndocker run --env-file member.env etcd:v3.6.16 etcd --name a\n")
+    script.write_text("#!/bin/sh\ndocker run --env-file member.env etcd:v3.6.18 etcd --name a\n")
     variables.write_text("ETCD_QUOTA_BACKEND_BYTES=8GB\n")
     assert "member.env was not read" in run(str(script)).output
     said = run(str(script), str(variables)).output

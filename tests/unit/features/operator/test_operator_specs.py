@@ -23,7 +23,7 @@ from etcdpilot.model.spec.resources import ResourceName
 from lab.support.paths import ROOT
 
 NAME = ResourceName("shop", "demo")
-PLAIN = {"members": 3, "etcd": {"version": "3.6.16"}}
+PLAIN = {"members": 3, "etcd": {"version": "3.6.18"}}
 STORE = {"store": "s3://bucket/etcd", "secret": "backups"}
 
 
@@ -80,7 +80,7 @@ def test_a_misspelt_key_is_named_with_the_right_one():
         ({"hosts": {"kubernetes": {"namespace": "other"}}}, "hosts.kubernetes.namespace"),
         ({"hosts": {"kubernetes": {"kubeconfig": "config"}}}, "hosts.kubernetes.kubeconfig"),
         ({"hosts": {"kubernetes": [{"image": "a"}]}}, "hosts.kubernetes"),
-        ({"etcd": {"version": "3.6.16", "source": {"directory": "."}}}, "etcd.source"),
+        ({"etcd": {"version": "3.6.18", "source": {"directory": "."}}}, "etcd.source"),
         ({"bootstrap": {"discovery": {"url": "https://example.com"}}}, "bootstrap"),
         ({"tls": {"signer": {"cert": "a", "key": "b"}}}, "tls.signer"),
         ({"tls": {"signer": {"cert": "a", "command": ["id"]}}}, "tls.signer"),

@@ -13,7 +13,7 @@ from etcdpilot.hosts.connection import route_hints
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.errors import HostFailed
 
-FILE = "name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: 192.0.2.1}]"
+FILE = "name: prod\netcd: {version: 3.6.18}\nmembers: [{name: a, host: 192.0.2.1}]"
 OPEN = (None, Mock(wait_closed=AsyncMock()))
 REFUSED, UNROUTED = ConnectionRefusedError(), OSError(errno.ENETUNREACH, "")
 

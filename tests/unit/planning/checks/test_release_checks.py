@@ -56,27 +56,27 @@ def ran(release):
         ("3.0.17", "3.0.17", ""),
         ("3.0.17", "3.1.20", "I19"),
         ("3.1.20", "3.2.32", ""),
-        ("3.4.45", "3.5.36", ""),
+        ("3.4.45", "3.5.37", ""),
         ("3.4.45", "3.5.1", "I19"),
-        ("3.4.45", "3.6.17", "I19"),
-        ("3.4.45", "3.7.4", "I19"),
+        ("3.4.45", "3.6.18", "I19"),
+        ("3.4.45", "3.7.5", "I19"),
         ("3.5.30", "3.5.31", ""),
         ("3.5.31", "3.5.30", ""),
-        ("3.5.31", "3.6.17", "I20"),
-        ("3.5.32", "3.6.17", ""),
-        ("3.6.10", "3.7.4", "I20"),
-        ("3.6.11", "3.7.4", ""),
-        ("3.7.4", "3.8.0", ""),
-        ("3.7.4", "4.7.0", "I19"),
-        ("4.7.0", "3.7.4", "I19"),
-        ("3.8.0", "3.7.4", ""),
-        ("3.7.4", "3.6.17", ""),
-        ("3.6.17", "3.5.36", ""),
-        ("3.7.4", "3.5.36", "I19"),
-        ("3.6.17", "3.4.45", "I19"),
-        ("3.5.36", "3.4.45", "I19"),
-        ("3.4.45 3.5.36", "3.4.45", ""),
-        ("3.4.45 3.5.36", "3.5.36", ""),
+        ("3.5.31", "3.6.18", "I20"),
+        ("3.5.32", "3.6.18", ""),
+        ("3.6.10", "3.7.5", "I20"),
+        ("3.6.11", "3.7.5", ""),
+        ("3.7.5", "3.8.0", ""),
+        ("3.7.5", "4.7.0", "I19"),
+        ("4.7.0", "3.7.5", "I19"),
+        ("3.8.0", "3.7.5", ""),
+        ("3.7.5", "3.6.18", ""),
+        ("3.6.18", "3.5.37", ""),
+        ("3.7.5", "3.5.37", "I19"),
+        ("3.6.18", "3.4.45", "I19"),
+        ("3.5.37", "3.4.45", "I19"),
+        ("3.4.45 3.5.37", "3.4.45", ""),
+        ("3.4.45 3.5.37", "3.5.37", ""),
     ],
 )
 def test_a_cluster_changes_by_one_minor_release_from_a_safe_patch(releases, target, refused):
@@ -86,10 +86,10 @@ def test_a_cluster_changes_by_one_minor_release_from_a_safe_patch(releases, targ
 @pytest.mark.parametrize(
     ("release", "target", "between"),
     [
-        ("3.4.45", "3.7.4", (3, 5)),
-        ("3.5.36", "3.7.4", (3, 6)),
-        ("3.7.4", "3.4.45", (3, 6)),
-        ("3.6.17", "3.4.45", (3, 5)),
+        ("3.4.45", "3.7.5", (3, 5)),
+        ("3.5.37", "3.7.5", (3, 6)),
+        ("3.7.5", "3.4.45", (3, 6)),
+        ("3.6.18", "3.4.45", (3, 5)),
     ],
 )
 def test_a_refused_jump_names_the_next_release(release, target, between):
@@ -100,15 +100,15 @@ def test_a_refused_jump_names_the_next_release(release, target, between):
 @pytest.mark.parametrize(
     ("target", "states", "refused"),
     [
-        ("3.5.36", "vv-", "I4"),
-        ("3.5.36", "vva", "I4"),
-        ("3.5.36", "vvl", ""),
-        ("3.6.17", "vv-", ""),
-        ("3.7.4", "vv-", ""),
-        ("3.5.36", "vvd", "I19"),
-        ("3.6.17", "vvd", ""),
-        ("3.7.4", "vvd", "I19"),
-        ("3.7.4", "vvv", ""),
+        ("3.5.37", "vv-", "I4"),
+        ("3.5.37", "vva", "I4"),
+        ("3.5.37", "vvl", ""),
+        ("3.6.18", "vv-", ""),
+        ("3.7.5", "vv-", ""),
+        ("3.5.37", "vvd", "I19"),
+        ("3.6.18", "vvd", ""),
+        ("3.7.5", "vvd", "I19"),
+        ("3.7.5", "vvv", ""),
     ],
 )
 def test_a_missing_member_blocks_only_some_changes(target, states, refused):
@@ -119,11 +119,11 @@ def test_a_missing_member_blocks_only_some_changes(target, states, refused):
 @pytest.mark.parametrize(
     ("first", "target", "way"),
     [
-        ("3.5.30", "3.5.36", ""),
-        ("3.5.32", "3.6.17", ""),
-        ("3.5.31", "3.6.17", "3.5.99"),
-        ("3.3.27", "3.7.4", "3.4.99 3.5.99 3.6.99"),
-        ("3.6.1", "3.5.36", ""),
+        ("3.5.30", "3.5.37", ""),
+        ("3.5.32", "3.6.18", ""),
+        ("3.5.31", "3.6.18", "3.5.99"),
+        ("3.3.27", "3.7.5", "3.4.99 3.5.99 3.6.99"),
+        ("3.6.1", "3.5.37", ""),
         ("3.6.1", "4.0.0", ""),
     ],
 )
@@ -134,23 +134,23 @@ def test_the_way_to_a_release_leads_through_each_line(first, target, way):
 
 @pytest.mark.parametrize("newest", [None, V("3.5.29"), V("3.5.30")])
 def test_the_way_to_a_release_never_leads_back(newest):
-    assert versions.releases_on_the_way(V("3.5.30"), V("3.7.4"), lambda _: newest) == (V("3.7.4"),)
+    assert versions.releases_on_the_way(V("3.5.30"), V("3.7.5"), lambda _: newest) == (V("3.7.5"),)
 
 
 @pytest.mark.parametrize(
     ("releases", "target", "steps"),
     [
-        ("3.5.36", "3.5.36", []),
+        ("3.5.37", "3.5.37", []),
         ("3.3.26", "3.3.27", [SaveSnapshot]),
         ("3.3.27", "3.4.45", [CheckOldRelease, SaveSnapshot]),
-        ("3.4.45", "3.5.36", [SaveSnapshot]),
-        ("3.5.36", "3.6.17", [SaveSnapshot, CheckStoredMembership]),
-        ("3.6.16", "3.6.17", [SaveSnapshot]),
-        ("3.6.17", "3.7.4", [SaveSnapshot, SaveRaftSnapshots]),
-        ("3.7.3", "3.7.4", [SaveSnapshot]),
+        ("3.4.45", "3.5.37", [SaveSnapshot]),
+        ("3.5.37", "3.6.18", [SaveSnapshot, CheckStoredMembership]),
+        ("3.6.16", "3.6.18", [SaveSnapshot]),
+        ("3.6.18", "3.7.5", [SaveSnapshot, SaveRaftSnapshots]),
+        ("3.7.3", "3.7.5", [SaveSnapshot]),
         ("3.8.0", "3.8.1", [SaveSnapshot]),
-        ("3.7.4", "3.6.17", [SaveSnapshot, EnableDowngrade]),
-        ("3.6.17 3.5.36", "3.5.36", [SaveSnapshot]),
+        ("3.7.5", "3.6.18", [SaveSnapshot, EnableDowngrade]),
+        ("3.6.18 3.5.37", "3.5.37", [SaveSnapshot]),
     ],
 )
 def test_each_change_of_the_release_has_its_preparation(releases, target, steps):
@@ -164,14 +164,14 @@ def test_each_change_of_the_release_has_its_preparation(releases, target, steps)
 @pytest.mark.parametrize(
     ("downgrade", "releases", "target", "cancels"),
     [
-        ("3.5.0", "3.6.17", "3.6.17", True),
-        ("3.6.0", "3.7.4", "3.6.17", False),
-        ("3.7.0", "3.8.0", "3.6.17", False),
-        ("3.6.0", "3.7.4", "3.7.4", True),
-        (None, "3.5.36 3.6.17", "3.6.17", True),
-        (None, "3.5.36 3.6.17", "3.5.36", False),
-        (None, "3.6.16 3.6.17", "3.6.17", False),
-        (None, "", "3.6.17", False),
+        ("3.5.0", "3.6.18", "3.6.18", True),
+        ("3.6.0", "3.7.5", "3.6.18", False),
+        ("3.7.0", "3.8.0", "3.6.18", False),
+        ("3.6.0", "3.7.5", "3.7.5", True),
+        (None, "3.5.37 3.6.18", "3.6.18", True),
+        (None, "3.5.37 3.6.18", "3.5.37", False),
+        (None, "3.6.16 3.6.18", "3.6.18", False),
+        (None, "", "3.6.18", False),
     ],
 )
 def test_a_downgrade_that_is_not_wanted_any_more_is_cancelled(downgrade, releases, target, cancels):
@@ -206,10 +206,10 @@ def test_a_foreign_binary_serves_only_for_a_last_start(last, binary, installed):
         ("3.3.27", None, "3.3.28", ""),
         ("3.3.27", None, "3.4.45", "I19"),
         ("3.3.27", "true", "3.4.45", ""),
-        ("3.5.36", None, "3.6.17", ""),
-        ("3.5.36", "true", "3.6.17", "I20"),
-        ("3.5.36", "true", "3.7.4", "I20"),
-        ("3.6.17", "true", "3.7.4", ""),
+        ("3.5.37", None, "3.6.18", ""),
+        ("3.5.37", "true", "3.6.18", "I20"),
+        ("3.5.37", "true", "3.7.5", "I20"),
+        ("3.6.18", "true", "3.7.5", ""),
     ],
 )
 def test_no_upgrade_takes_the_v2_api_away(release, option, target, refused):
@@ -263,10 +263,10 @@ def test_only_that_member_loses_the_options_that_its_last_release_lacks():
     ("data", "own", "states", "refused"),
     [
         ("3.5", "3.5.1", "ddd", ""),
-        ("3.5", "3.7.4", "ddd", ""),
+        ("3.5", "3.7.5", "ddd", ""),
         ("3.4", "3.5.1", "ddd", ""),
-        ("3.4", "3.7.4", "ddd", "I19"),
-        ("3.4", "3.7.4", "dvv", ""),
+        ("3.4", "3.7.5", "ddd", "I19"),
+        ("3.4", "3.7.5", "dvv", ""),
     ],
 )
 def test_an_adopted_member_needs_a_release_that_fits_its_data(data, own, states, refused):
