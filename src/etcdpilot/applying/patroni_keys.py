@@ -25,7 +25,7 @@ async def read_keys(prefix: str, context: StepContext) -> PatroniKeys:
         leader_revision=leader.mod_revision if leader else 0,
         members=frozenset(x.removeprefix("members/") for x in keys if x.startswith("members/")),
         has_config=config is not None,
-        is_paused=config is not None and bool(parse_config(config.value).get("pause")),
+        is_paused=config is not None and is_paused(parse_config(config.value)),
         system_id=system.value.decode(errors="replace") if system else "",
     )
 
@@ -39,14 +39,30 @@ def parse_config(value: bytes) -> dict[str, Any]:
     return {}
 
 
+def is_paused(config: dict[str, Any]) -> bool:
+    """Patroni reads this value as PostgreSQL would, so a text such as `off` is false."""
+    return str(config.get("pause")).lower() in (
+        "true",
+        "tru",
+        "tr",
+        "t",
+        "yes",
+        "ye",
+        "y",
+        "on",
+        "1",
+    )
+
+
 async def set_pause(prefix: str, context: StepContext, *, paused: bool) -> None:
     """Do what `patronictl pause` or `resume` does. Without a configuration, nothing is written."""
     kv, key = context.connection.client().kv, f"{prefix}/config"
     for _ in range(ATTEMPTS):
         stored = await kv.get(key, timeout=SECONDS)
         config = parse_config(stored.value) if stored else {}
-        if stored is None or not config or bool(config.pop("pause", False)) == paused:
+        if stored is None or not config or is_paused(config) == paused:
             return
+        config.pop("pause", None)
         if paused:
             config["pause"] = True
         put = Put(key, json.dumps(config, separators=(",", ":")))
