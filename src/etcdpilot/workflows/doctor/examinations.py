@@ -23,7 +23,7 @@ from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.workflows.change.failed_starts import look_for_signs
 from etcdpilot.workflows.change.member_copies import is_in_doubt, with_copies
 from etcdpilot.workflows.doctor.past_data import note_detached
-from etcdpilot.workflows.doctor.reached_members import Member, reached_members
+from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
@@ -62,7 +62,7 @@ async def failed_starts(evidence: ClusterEvidence, look: Look) -> ClusterEvidenc
 
 
 async def examine_as_needed(
-    member: Member, evidence: ClusterEvidence, look: Look
+    member: ReachedMember, evidence: ClusterEvidence, look: Look
 ) -> StartEvidence | None:
     """Examine a member that gives cause, and check any other quickly. Of a pod, read the log."""
     if is_left_out(member, evidence):
@@ -80,7 +80,7 @@ async def examine_as_needed(
     return await check_quickly(member, earlier)
 
 
-def is_left_out(member: Member, evidence: ClusterEvidence) -> bool:
+def is_left_out(member: ReachedMember, evidence: ClusterEvidence) -> bool:
     """Tell whether its host has no service for it, data from before a restore, or a stranger's."""
     host = member.host
     if host is None:
@@ -90,7 +90,7 @@ def is_left_out(member: Member, evidence: ClusterEvidence) -> bool:
     return member.log is None or has_old_data or (is_new and not isinstance(host.marker, Known))
 
 
-def gives_cause(member: Member, evidence: ClusterEvidence) -> bool:
+def gives_cause(member: ReachedMember, evidence: ClusterEvidence) -> bool:
     """Tell whether it fails, or has just started and may keep restarting.
 
     One that was found also does if it has the name of another, or is alone although it names peers.
@@ -104,7 +104,7 @@ def gives_cause(member: Member, evidence: ClusterEvidence) -> bool:
     return not member.works or has_just_started or is_alone or has_namesake
 
 
-async def check_server(member: Member) -> StartEvidence | None:
+async def check_server(member: ReachedMember) -> StartEvidence | None:
     """Check the unit of RKE2, which can fail while the pod of its etcd works."""
     etcd = member.installed
     if not (etcd and isinstance(etcd.manager, Embedded) and member.works) or etcd.log.unit:
@@ -113,7 +113,9 @@ async def check_server(member: Member) -> StartEvidence | None:
     return await check_quickly(replace(member, place=of_unit), None)
 
 
-async def check_quickly(member: Member, earlier: StartEvidence | None) -> StartEvidence | None:
+async def check_quickly(
+    member: ReachedMember, earlier: StartEvidence | None
+) -> StartEvidence | None:
     """Check a working member, and examine it only if it shows signs of a fault.
 
     Return None without such signs, and evidence with an unknown log and data if the check fails.
@@ -131,7 +133,7 @@ async def check_quickly(member: Member, earlier: StartEvidence | None) -> StartE
     return replace(examination, log=Known(log))
 
 
-async def examine(member: Member, earlier: StartEvidence | None) -> StartEvidence:
+async def examine(member: ReachedMember, earlier: StartEvidence | None) -> StartEvidence:
     """Read a member's log and process on its host, and also its data if it does not work."""
     from etcdpilot.observing.starts import failed_starts
 

@@ -14,7 +14,7 @@ from etcdpilot.hosts.data_directory.disk_room import disk_use
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.workflows.change.room import MeasuredMember, fillers_of
-from etcdpilot.workflows.doctor.reached_members import Member, reached_members
+from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.disk_fillers import DiskFillers
@@ -37,7 +37,7 @@ async def fillers(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     return replace(evidence, fillers=tuple((x.place.name, each) for x, each in pairs if each))
 
 
-async def search_disk(member: Member) -> DiskFillers | None:
+async def search_disk(member: ReachedMember) -> DiskFillers | None:
     """List what fills the fuller one of a member's data and WAL disks. None if that fails."""
     run, place = member.run, member.place
     with suppress(HostFailed, TimeoutError):

@@ -24,7 +24,7 @@ from etcdpilot.model.reports.log_events import LogEvent, RecentLog
 from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
 from etcdpilot.workflows.doctor.look import Look
-from etcdpilot.workflows.doctor.reached_members import Member, reached_members
+from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
     pass
@@ -50,7 +50,7 @@ async def recent_logs(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
 
 
 async def read_recent_logs(
-    members: Sequence[Member], evidence: ClusterEvidence, *, deep: bool
+    members: Sequence[ReachedMember], evidence: ClusterEvidence, *, deep: bool
 ) -> tuple[RecentLog, ...]:
     """Read the last hour of all members' logs at the same time, and return the events in each.
 
@@ -63,7 +63,7 @@ async def read_recent_logs(
         if member.entry and standing(member, evidence) in GONE
     ]
 
-    async def read(member: Member, log: LogReader) -> RecentLog:
+    async def read(member: ReachedMember, log: LogReader) -> RecentLog:
         location, run = member.place, member.run
         clock = clocks.get(location.name, 0)
         recent = await read_recent(location.name, log, clock, deep=deep, gone=gone)

@@ -28,7 +28,7 @@ from etcdpilot.state.last_backup import accept_marks, note_marks
 from etcdpilot.state.records import DETACHED, MANUAL_MOUNTS, OLDER_DATA
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.doctor.look import Look, external_state
-from etcdpilot.workflows.doctor.reached_members import Member, reached_members
+from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -110,7 +110,7 @@ def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:
         note_marks(state, evidence.past.backups.marks)
 
 
-def searchable_members(context: ClusterContext, evidence: ClusterEvidence) -> list[Member]:
+def searchable_members(context: ClusterContext, evidence: ClusterEvidence) -> list[ReachedMember]:
     """Return the working members that have a shell beside their data, whose path is known."""
     leaving = context.wanted.former_names
     members = (x for x in reached_members(context, evidence) if x.place.name not in leaving)
@@ -123,7 +123,7 @@ def compose_directory(member: InstalledMember) -> str:
     return member.files[-1].path.rpartition("/")[0] if is_composed else ""
 
 
-async def read_data_start(member: Member, *, needs_age: bool = False) -> DataStart:
+async def read_data_start(member: ReachedMember, *, needs_age: bool = False) -> DataStart:
     """Find out on its host how a member's data began, and which older copies lie beside it.
 
     The WAL and the copies are read only with `needs_age`, or if other data lies nearby. Copies do

@@ -60,7 +60,7 @@ def no_plain_fault(evidence: ClusterEvidence, look: Look) -> bool:
     return all(standing(x, evidence).works or x.name in hanging for x in members_of(evidence))
 
 
-class Probe(NamedTuple):
+class ProbeRow(NamedTuple):
     function: str  # in this package
     first: Depth
     needs: tuple[Need, ...] = ()
@@ -77,50 +77,50 @@ class Probe(NamedTuple):
 ANSWERS, GLANCE, METRICS, HOSTS, DEEP = Depth
 
 # The probes of one stage run at the same time, and see what the earlier stages have found.
-STAGES: tuple[tuple[Probe, ...], ...] = (
-    (Probe("records:state_and_file", ANSWERS, (own_hosts,)),),
+STAGES: tuple[tuple[ProbeRow, ...], ...] = (
+    (ProbeRow("records:state_and_file", ANSWERS, (own_hosts,)),),
     # The members and their hosts.
     (
-        Probe("own_hosts:services", HOSTS, (own_hosts,)),
-        Probe("answers:once", ANSWERS, last=GLANCE),
-        Probe("patient_answers:with_pages", METRICS),
-        Probe("own_hosts:pods", HOSTS, (own_hosts,)),
-        Probe("own_hosts:former_hosts", HOSTS, (own_hosts,)),
-        Probe("own_hosts:generation", HOSTS, (own_hosts,)),
-        Probe("certificates:of_own_members", HOSTS, (own_hosts, nothing_recent)),
-        Probe("own_hosts:kubeadm_config", HOSTS, (own_hosts, nothing_recent)),
-        Probe("found_hosts:host_views", HOSTS, (found_hosts,)),
-        Probe("found_hosts:unread_hosts", HOSTS, (endpoints,)),
-        Probe("records:carried_over", HOSTS),
+        ProbeRow("own_hosts:services", HOSTS, (own_hosts,)),
+        ProbeRow("answers:once", ANSWERS, last=GLANCE),
+        ProbeRow("patient_answers:with_pages", METRICS),
+        ProbeRow("own_hosts:pods", HOSTS, (own_hosts,)),
+        ProbeRow("own_hosts:former_hosts", HOSTS, (own_hosts,)),
+        ProbeRow("own_hosts:generation", HOSTS, (own_hosts,)),
+        ProbeRow("certificates:of_own_members", HOSTS, (own_hosts, nothing_recent)),
+        ProbeRow("own_hosts:kubeadm_config", HOSTS, (own_hosts, nothing_recent)),
+        ProbeRow("found_hosts:host_views", HOSTS, (found_hosts,)),
+        ProbeRow("found_hosts:unread_hosts", HOSTS, (endpoints,)),
+        ProbeRow("records:carried_over", HOSTS),
     ),
     # What follows from their answers.
     (
-        Probe("answers:processes", ANSWERS, (own_hosts,), last=GLANCE),
-        Probe("answers:manager", GLANCE, (endpoints,)),
-        Probe("records:outdated_machine", GLANCE, (own_hosts,)),
-        Probe("records:backup_marks", GLANCE),
-        Probe("firewalls:tunnelled_ports", GLANCE, (tunnels,)),
-        Probe("firewalls:listed_ports", GLANCE, (found_hosts,)),
-        Probe("desired_state:comparison", HOSTS, (own_hosts,)),
-        Probe("consumer_logins:refusals", HOSTS, (own_hosts, nothing_recent)),
-        Probe("certificates:of_found_members", HOSTS, (endpoints, nothing_recent)),
-        Probe("patient_answers:admission", HOSTS, (endpoints, nothing_recent)),
-        Probe("found_hosts:machines", HOSTS, (endpoints,)),
-        Probe("found_hosts:pods", HOSTS, (endpoints,)),
+        ProbeRow("answers:processes", ANSWERS, (own_hosts,), last=GLANCE),
+        ProbeRow("answers:manager", GLANCE, (endpoints,)),
+        ProbeRow("records:outdated_machine", GLANCE, (own_hosts,)),
+        ProbeRow("records:backup_marks", GLANCE),
+        ProbeRow("firewalls:tunnelled_ports", GLANCE, (tunnels,)),
+        ProbeRow("firewalls:listed_ports", GLANCE, (found_hosts,)),
+        ProbeRow("desired_state:comparison", HOSTS, (own_hosts,)),
+        ProbeRow("consumer_logins:refusals", HOSTS, (own_hosts, nothing_recent)),
+        ProbeRow("certificates:of_found_members", HOSTS, (endpoints, nothing_recent)),
+        ProbeRow("patient_answers:admission", HOSTS, (endpoints, nothing_recent)),
+        ProbeRow("found_hosts:machines", HOSTS, (endpoints,)),
+        ProbeRow("found_hosts:pods", HOSTS, (endpoints,)),
     ),
     # A glance has no time for what follows. It notes where that would find something.
     (
-        Probe("doubts:of_answers", GLANCE, last=GLANCE),
-        Probe("doubts:of_records", GLANCE, last=GLANCE),
-        Probe("doubts:of_open_shells", GLANCE, (no_plain_fault,), last=GLANCE),
-        Probe("doubts:of_objects", GLANCE, (own_hosts, no_plain_fault), last=GLANCE),
-        Probe("certificate_dates:due_or_refused", GLANCE, (no_plain_fault,), last=GLANCE),
+        ProbeRow("doubts:of_answers", GLANCE, last=GLANCE),
+        ProbeRow("doubts:of_records", GLANCE, last=GLANCE),
+        ProbeRow("doubts:of_open_shells", GLANCE, (no_plain_fault,), last=GLANCE),
+        ProbeRow("doubts:of_objects", GLANCE, (own_hosts, no_plain_fault), last=GLANCE),
+        ProbeRow("certificate_dates:due_or_refused", GLANCE, (no_plain_fault,), last=GLANCE),
     ),
     # Logs and data.
     (
-        Probe("examinations:failed_starts", HOSTS),
-        Probe("last_hour:recent_logs", HOSTS, (any_hosts,)),
-        Probe(
+        ProbeRow("examinations:failed_starts", HOSTS),
+        ProbeRow("last_hour:recent_logs", HOSTS, (any_hosts,)),
+        ProbeRow(
             "elections:in_logs",
             HOSTS,
             (
@@ -128,27 +128,27 @@ STAGES: tuple[tuple[Probe, ...], ...] = (
                 nothing_recent,
             ),
         ),
-        Probe("past_data:older_data", HOSTS),
-        Probe("found_hosts:kills_for_memory", HOSTS, (found_hosts,)),
-        Probe("patient_answers:client_names", HOSTS, (nothing_recent,)),
-        Probe("patient_answers:gateway_users", HOSTS),
+        ProbeRow("past_data:older_data", HOSTS),
+        ProbeRow("found_hosts:kills_for_memory", HOSTS, (found_hosts,)),
+        ProbeRow("patient_answers:client_names", HOSTS, (nothing_recent,)),
+        ProbeRow("patient_answers:gateway_users", HOSTS),
     ),
     # Most of these look only if the evidence gives cause.
     (
-        Probe("newest_backup:stored_files", HOSTS, (own_hosts,)),
-        Probe("member_snapshots:newest_snapshots", HOSTS, (any_hosts,)),
-        Probe("found_hosts:moved_kubeadm_nodes", HOSTS, (found_hosts,)),
-        Probe("certificates:files_of_failing", HOSTS, (found_hosts,)),
-        Probe("firewalls:peer_ports", HOSTS, (found_hosts,)),
-        Probe("full_disks:fillers", HOSTS),
+        ProbeRow("newest_backup:stored_files", HOSTS, (own_hosts,)),
+        ProbeRow("member_snapshots:newest_snapshots", HOSTS, (any_hosts,)),
+        ProbeRow("found_hosts:moved_kubeadm_nodes", HOSTS, (found_hosts,)),
+        ProbeRow("certificates:files_of_failing", HOSTS, (found_hosts,)),
+        ProbeRow("firewalls:peer_ports", HOSTS, (found_hosts,)),
+        ProbeRow("full_disks:fillers", HOSTS),
     ),
-    (Probe("certificates:compared_cas", HOSTS, (found_hosts,)),),
-    (Probe("examinations:copies", HOSTS),),
-    (Probe("earlier_repairs:records_on_hosts", HOSTS, (endpoints,)),),
+    (ProbeRow("certificates:compared_cas", HOSTS, (found_hosts,)),),
+    (ProbeRow("examinations:copies", HOSTS),),
+    (ProbeRow("earlier_repairs:records_on_hosts", HOSTS, (endpoints,)),),
     # Last, because a write changes what the others compare.
     (
-        Probe("answers:leader_calls", GLANCE, last=HOSTS),
-        Probe("patient_answers:write_and_keys", DEEP),
+        ProbeRow("answers:leader_calls", GLANCE, last=HOSTS),
+        ProbeRow("patient_answers:write_and_keys", DEEP),
     ),
 )
 

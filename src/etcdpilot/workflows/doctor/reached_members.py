@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
-class Member(Struct, frozen=True):
+class ReachedMember(Struct, frozen=True):
     """Holds the abilities of one member. None means that this is not possible here."""
 
     place: MemberLocation
@@ -38,7 +38,7 @@ class Member(Struct, frozen=True):
     installed: InstalledMember | None = None  # only where its configuration was found
 
 
-def reached_members(context: ClusterContext, evidence: ClusterEvidence) -> list[Member]:
+def reached_members(context: ClusterContext, evidence: ClusterEvidence) -> list[ReachedMember]:
     """List the members of the cluster file whose hosts have answered, or those that were found."""
     members, wanted = [], context.wanted
     for each in evidence.hosts:
@@ -49,12 +49,16 @@ def reached_members(context: ClusterContext, evidence: ClusterEvidence) -> list[
         log = driver.log() if host.service.fragment else None
         run = driver.run_script if wanted.abilities.has_shell else None
         neighbours = tuple(x.paths.data for x in wanted.members if x.host == address)
-        members.append(Member(place, works(place, evidence), log, run, neighbours, driver, host))
+        members.append(
+            ReachedMember(place, works(place, evidence), log, run, neighbours, driver, host)
+        )
     for etcd in evidence.installed:
         place, neighbours = locate_member(etcd), tuple(etcd.data_on_host)
         run = None if evidence.pods or etcd.is_hidden else etcd.machine.run
         log = log_of_installed(etcd)
-        members.append(Member(place, works(place, evidence), log, run, neighbours, installed=etcd))
+        members.append(
+            ReachedMember(place, works(place, evidence), log, run, neighbours, installed=etcd)
+        )
     return members
 
 
