@@ -17,6 +17,7 @@ from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.commands.rotation import as_found_refusal
 from etcdpilot.planning.converge import revocations
 from etcdpilot.planning.converge.watches import watch_warnings, with_watches_ended
 
@@ -64,15 +65,17 @@ def select(
         used_by = sorted((owner for owner in present if owner.name == name), key=repr)
     refusal = None
     if used_by and not only_replaced:
-        refusal = in_use_refusal(name, used_by[0])
+        refusal = in_use_refusal(name, used_by[0], inputs)
     elif unknown and not revoked:
         refusal = unknown_serial_refusal(name)
     return SelectedCertificates(name, tuple(revoked), tuple(unknown), tuple(kept), refusal)
 
 
-def in_use_refusal(name: str, user: KeyOwner) -> Refusal:
+def in_use_refusal(name: str, user: KeyOwner, inputs: PlanningInput) -> Refusal:
     """Refuse to revoke what `user` needs, and say how to make that unnecessary."""
     revoke = Command("pki revoke {}", name)
+    # Adopted members read our certificates only after their first restart.
+    renew = Remedy(Command("restart") if as_found_refusal(inputs) else None, Command("pki renew"))
     who = (
         "etcdpilot itself"
         if user.kind is OwnerKind.OPERATOR
@@ -80,13 +83,13 @@ def in_use_refusal(name: str, user: KeyOwner) -> Refusal:
     )
     why = "It would be locked out. Nothing was revoked."
     if user.name != name:
-        remedy = Remedy("Give it a certificate of its own first:", Command("pki renew"), revoke)
+        remedy = Remedy("Give it a certificate of its own first:", renew, revoke)
         return Refusal(
             f"A certificate of {name} may still be used by {who}.", why, remedy, "REF-065"
         )
     remedy = Remedy(
         "To give it a new key, and revoke the earlier ones:",
-        Command("pki renew"),
+        renew,
         revoke.plus("--replaced"),
     )
     if user.kind is OwnerKind.MEMBER:
