@@ -2,9 +2,12 @@
 
 import pytest
 
+from lab.generators.simulate import advice
+from lab.generators.simulate.actions import edit
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live
 from lab.generators.simulate.variants import Variant
+from tests.simulation.story_steps import wait
 
 SEQUENCES = {
     "a host is lost during a change of TLS": Sequence(
@@ -146,3 +149,21 @@ def test_a_serving_cluster_whose_ca_key_is_lost_gets_a_new_ca(site):
     )
     run = live(site, Sequence(variant, actions, hosts_return=True))
     assert run.ending == HEALTHY and "$ etcdpilot pki rescue" in run.transcript, run.transcript
+
+
+def test_the_advice_to_renew_before_a_revocation_works_for_adopted_members(begin):
+    user = begin(origin="adopted")
+    refused = user.type("pki revoke etcd-2")
+    way = advice.advised(refused)[:3]
+    assert way[-1] == ("pki", "revoke", "etcd-2", "--replaced"), refused.text
+    for words in way:
+        assert user.type_literally(words).code == 0, user.transcript[-1]
+
+
+def test_an_old_backup_does_not_take_the_place_of_the_advice_of_a_refusal(begin):
+    user = begin()
+    wait(user, 3)
+    edit(user, "tls", 0)
+    edit(user, "members", 0)
+    refused = user.type("apply")
+    assert advice.first_suggestion(refused) == ("member", "remove", "etcd-3"), refused.text

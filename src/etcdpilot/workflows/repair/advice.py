@@ -18,6 +18,7 @@ from etcdpilot.model.next_step import (
     ManualTask,
     NextStep,
     Repair,
+    first_repair,
     names_single_repair,
 )
 from etcdpilot.model.reports.diagnosis import Depth
@@ -185,4 +186,8 @@ async def step_after(
         needs_cluster = needs_start and not wanted.abilities.is_created_by_up
         if diagnosis.inputs is None or not (diagnosis.inputs.has_formed or needs_cluster):
             return None
-        return await advised_step(cluster, context, diagnosis)
+        step = await advised_step(cluster, context, diagnosis)
+        # If all members work, a task such as a backup must not replace the error's own way out.
+        has_way_out = first_repair(error.advice) and not names_single_repair(error.advice)
+        is_beside = isinstance(step, ManualTask) and not first_repair(step.remedy)
+        return None if has_way_out and is_beside and diagnosis.quorum.is_complete else step
