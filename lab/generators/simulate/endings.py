@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from etcdpilot.model.member_refs import plain_name, read_member
 from lab.generators.simulate.documents import code_of, facts_of
+from lab.generators.simulate.unapplied import ABSENT
 from lab.generators.simulate.world.tls import parsed
 
 
@@ -42,8 +43,13 @@ def lost_hosts(user):
 
 
 def is_everything_lost(user):
-    """During a move, the cluster may still run on a host that its file no longer names."""
-    return lost_hosts(user) == user.members and not user.world.leader
+    """During a move, the cluster may still run on a host that its file no longer names.
+
+    A member that is only written into the file has no host to lose.
+    """
+    drafted = [x for x in user.members if user.intended[f"the member {x['name']}"] == ABSENT]
+    members = [each for each in user.members if each not in drafted] or user.members
+    return all(each in lost_hosts(user) for each in members) and not user.world.leader
 
 
 def is_only_pod_lost(user):

@@ -47,6 +47,8 @@ def is_task_for_person(user, result):
     rules = [each["rule"] for each in result.documents.problems if "rule" in each]
     cause = rules[-1] if rules else ""
     advised = [each["argv"][1:3] for each in result.error["commands"] if each["argv"]]
+    if advised[:2] == [["backup", "save"], ["state", "take-over"]]:  # the first is a precaution
+        del advised[0]
     first = advised[0] if advised else [""]
     if (user.site.home / "team-away").exists():  # Mount the store.
         return True

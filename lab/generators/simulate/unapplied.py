@@ -52,6 +52,10 @@ def settings_of(process):
     }
 
 
+def settings_by_member(world):
+    return {each.options["name"]: settings_of(each) for each in world.processes}
+
+
 def auth_of(store):
     return {("auth", store.has_auth), ("the users", frozenset(store.users) - {"root"})}
 
@@ -123,7 +127,7 @@ def before_command(user, name, words):
     pending = {each for each in {*wishes, *user.intended} if user.intended[each] != wishes[each]}
     unapplied = {each for each in pending if not is_purpose(user, name, words, each)}
     stores = [each.store for each in data_of_members(world)]
-    user.last_settings |= {each.options["name"]: settings_of(each) for each in world.processes}
+    user.last_settings |= settings_by_member(world)
     in_force = set().union(*user.last_settings.values(), *map(auth_of, stores))
     newest = max(stores, key=lambda store: store.position, default=None)
     if newest is not None:

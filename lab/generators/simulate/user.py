@@ -58,7 +58,7 @@ class User:
         self.images = {}  # of the disks, by machine
         self.intended = unapplied.wishes_of(site)  # as far as a command has begun to apply it
         self.revocations = Revocations()
-        self.last_settings = {}  # with which each member was last seen to run
+        self.last_settings = unapplied.settings_by_member(self.world)  # when each last ran
 
     def say(self, text):
         self.transcript.append(f"# {text}")
