@@ -3,6 +3,7 @@
 from itertools import pairwise
 
 from lab.generators.repair_table.traces import deviation
+from lab.generators.simulate.endings import lost_hosts
 from lab.generators.simulate.health import faults
 from lab.generators.simulate.questions import is_question, is_task_for_person
 from lab.generators.simulate.terminal import KILLED
@@ -57,11 +58,17 @@ def with_member(user, words, pick=0):
     )
 
 
+def has_unread_hosts(user):
+    """Without a cluster file, a host that is lost looks like one that the user has not named."""
+    variant = user.site.variant
+    return variant.selection == ONE_HOST or (variant.is_over_ssh and bool(lost_hosts(user)))
+
+
 def judge(user, result):
     """It must end healthy, or at what only a person knows or can do."""
     for move in (x for each in result.documents.results for x in each.get("moves", ())):
-        if move["cure"] == "start" and user.site.variant.selection == ONE_HOST:
-            continue  # the model also starts the members whose hosts were not named
+        if move["cure"] == "start" and has_unread_hosts(user):
+            continue  # a start is tried before any question, but the model starts their members too
         if why := deviation(move):
             raise Failure(f"`repair` deviates from its model: {why}.")
     if result.code == 0:
