@@ -4,9 +4,12 @@ import pytest
 
 from lab.generators.simulate.commands import BOTH_LOOKS, FROM_BACKUP, REBUILD
 from lab.generators.simulate.drawing import Action, Sequence
-from lab.generators.simulate.sequence import FAILED, HEALTHY, live, story
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import FAILED, HEALTHY, act, live, story
+from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.unsettling import unsettled
-from lab.generators.simulate.variants import ALL_HOSTS, Variant
+from lab.generators.simulate.user import User
+from lab.generators.simulate.variants import ALL_HOSTS, HOSTS, Variant
 from lab.generators.simulate.without_file import (
     draw_regret_without_file,
     draw_without_file,
@@ -49,6 +52,23 @@ def test_random_sequences_lose_nothing_and_the_advice_heals_the_cluster(site, dr
 def test_a_member_without_data_rejoins_as_the_model_of_repairs_says(site):
     run = healed(site, Action("wipe"), Action(BOTH_LOOKS), Action("repair"))
     assert run.counts["repair", "exit 0"] == 1 and len(site.world.promises.clusters) == 1
+
+
+def test_a_history_can_be_given_up_although_a_start_of_its_member_was_interrupted(site):
+    def has_recorded_start():
+        return any(".etcdpilot-repair" in path for path in site.world.machines[HOSTS[0]].files)
+
+    site.begin(OVER_SSH, 1)
+    user = User(site)
+    for action in (Action("image"), Action("write"), Action("stop", 0)):
+        act(user, action)
+    assert user.type("repair --yes", killed_at=has_recorded_start).code == KILLED
+    for action in (*each("stop", 1, 2), *each("roll back", 1, 2), *each("start", 1, 2)):
+        act(user, action)
+    act(user, Action("write"))
+
+    assert user.type("repair --yes --member etcd-1").code == 0, user.transcript[-1]
+    assert not why_unhealthy(user) and not has_recorded_start()
 
 
 def test_a_rebuild_keeps_each_key_of_the_survivor(site):

@@ -12,7 +12,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
-from etcdpilot.model.edits import AccessEdit, MemberEdit
+from etcdpilot.model.edits import AccessEdit, MemberEdit, Rejoin
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.etcd.versions import PATTERN, Version
@@ -67,9 +67,19 @@ async def describe(
     standings: dict[str, Standing],
     context: ClusterContext,
 ) -> CorrectionFacts:
-    """Describe a member with its edits. A correction that has begun counts instead of them."""
+    """Describe a member with its edits. A correction that has begun counts instead of them.
+
+    Only a rejoin is added to it: alone, that correction would start the member with data that has
+    been given up since.
+    """
     begun = begun_correction(member, context)
-    own_edits = begun.edits if begun else merged_edits(x for x in edits if x.target.is_for(member))
+    own_edits = merged_edits(x for x in edits if x.target.is_for(member))
+    rejoins = tuple(each for each in own_edits if isinstance(each, Rejoin))
+    stamp = begun.stamp if begun else f"aside-{inputs.now:%Y%m%dT%H%M%S}Z"
+    if begun and rejoins and not begun.rejoins:
+        own_edits, begun = (*begun.edits, *rejoins), None
+    elif begun:
+        own_edits = begun.edits
     edited = after_edits(member, own_edits)
     place = locate_member(edited)
     name = listed_name(member, edited, inputs, context, begun.peer_urls if begun else ())
@@ -78,7 +88,7 @@ async def describe(
     correction = MemberCorrection(
         target_of(member),
         own_edits,
-        f"aside-{inputs.now:%Y%m%dT%H%M%S}Z",
+        stamp,
         place.data,
         place.wal,
         name=name,
