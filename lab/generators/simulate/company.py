@@ -7,12 +7,15 @@ import trustme
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from lab.generators.simulate.world import raft
 from lab.generators.simulate.world.machine import UNITS, File
+from lab.generators.simulate.world.store import User
 
 DATA = "/var/lib/etcd"
 TLS = "/etc/etcd/ssl"
 PATRONI_TLS = f"  cacert: {TLS}/ca.pem\n  cert: {TLS}/etcd.pem\n  key: {TLS}/etcd-key.pem\n"
 YEAR = timedelta(days=365)
+READ_WRITE = 2  # the type of a permission
 
 
 def new_authority():
@@ -61,6 +64,13 @@ def install(machine, authority, pair):
     machine.files[f"{TLS}/ca.pem"] = File(authority[0])
     machine.files[f"{TLS}/etcd.pem"] = File(pair[0])
     machine.files[f"{TLS}/etcd-key.pem"] = File(pair[1], 0o600)
+
+
+def enable_auth(leader):
+    """As with etcdctl. Root logs in with its certificate."""
+    users = {"root": User(None, frozenset({"root"})), "web": User("example", frozenset({"orders"}))}
+    roles = {"root": frozenset(), "orders": frozenset({(READ_WRITE, b"/orders/", b"/orders0")})}
+    raft.replicate(leader, leader.store.next(has_auth=True, users=users, roles=roles))
 
 
 def run_by_hand(world, address, release, options):

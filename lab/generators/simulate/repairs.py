@@ -3,6 +3,8 @@
 from itertools import pairwise
 
 from lab.generators.repair_table.traces import deviation
+from lab.generators.simulate.consent import values_of
+from lab.generators.simulate.documents import facts_of
 from lab.generators.simulate.endings import lost_hosts
 from lab.generators.simulate.health import faults
 from lab.generators.simulate.questions import is_question, is_task_for_person
@@ -64,6 +66,13 @@ def has_unread_hosts(user):
     return variant.selection == ONE_HOST or (variant.is_over_ssh and bool(lost_hosts(user)))
 
 
+def asks_for_same_history(result):
+    offered = (each["argv"] for each in result.error["commands"] if each["argv"])
+    given = values_of("--member", result.words)
+    is_asked = facts_of(result.error).get("topic") == "history"
+    return is_asked and bool(given) and any(values_of("--member", x) == given for x in offered)
+
+
 def judge(user, result):
     """It must end healthy, or at what only a person knows or can do."""
     for move in (x for each in result.documents.results for x in each.get("moves", ())):
@@ -75,6 +84,8 @@ def judge(user, result):
         if fault := next(faults(user), ""):
             raise Failure(f"`repair` is content, but {fault}.")
         return
+    if user.site.variant.is_over_ssh and asks_for_same_history(result):
+        raise Failure("`repair` asks again whose data is kept, and offers the answer that it has.")
     if not (is_question(user, result) or is_task_for_person(user, result)):
         remedy = result.error["remedy"].partition("\n")[0]
         raise Failure(f"`repair` ends without a question: {result.error['what']} {remedy}")

@@ -300,6 +300,8 @@ class Site:
 
     def name_endpoints(self):
         self.run_by_hand()
+        if self.variant.auth:
+            company.enable_auth(self.world.leader)
         scheme = "https" if self.authority else "http"
         access = {"endpoints": [f"{scheme}://{host}:2379" for host in self.first_members.values()]}
         if self.authority:

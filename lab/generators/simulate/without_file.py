@@ -27,7 +27,8 @@ SELECTIONS = {ALL_HOSTS: 7, ONE_HOST: 2, "--endpoints": 1}
 # Few, because each process builds each of them once.
 VARIANTS = {
     Variant("external", "off"): 5,
-    Variant("external", "given", release=NEW): 3,
+    Variant("external", "given", release=NEW): 2,
+    Variant("external", "given", auth=True, release=NEW): 1,
     Variant("external", "off", members=5, release=OLD): 1,
 }
 SINGLE_MEMBER = Variant("external", "off", members=1)
