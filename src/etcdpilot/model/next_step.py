@@ -113,6 +113,7 @@ class Repair(Struct, frozen=True):
     is_rollout: bool = False  # of edits in the cluster file, which `repair` leaves to `apply`
     edits: tuple[AdvisedEdit, ...] = ()
     means: Means = Means.PLAN
+    single: Command | None = None  # its own command, if the advice names `repair` instead
     stops_quorum: bool = False  # a rebuild in place of a rejoin, which no other answer allows
 
     @classmethod
@@ -282,6 +283,12 @@ def agrees(advice: Advice, step: NextStep) -> bool:
     """Tell whether this advice has the step's edits, and the same first repairing command."""
     has_edits = set(step.remedy.edits) <= set(Remedy(advice).edits)
     return has_edits and first_repair(advice) == first_repair(step.remedy)
+
+
+def moves_in(step: NextStep | None) -> list[Move]:
+    """Return the move of a repair, or those of the answers to a question."""
+    answers = step.answers if isinstance(step, Question) else (step,)
+    return [each.move for each in answers if isinstance(each, Repair)]
 
 
 def is_repairable(step: NextStep | None) -> bool:

@@ -20,7 +20,7 @@ def owner(site):
 
 
 def run(owner, words, *, code=0, killed_at=0):
-    owner.world.promises.may_stop = words[:2] in (("pki", "rescue"), ("restore", "FILE"))
+    owner.world.promises.may_stop = words[:2] == ("pki", "rescue") or "--backup" in words
     result = owner.site.run(words, killed_at)
     assert code is None or result.code == code, result.text
     owner.check_promises()
@@ -124,9 +124,10 @@ def test_after_the_loss_of_all_data_no_restore_from_a_store_is_advised(owner):
     for member in range(3):
         happen(owner, "delete claim", member)
     owner.round(after=60)
-    restore = commands_of_next_step(owner)["restore FILE"]
+    (restore,) = commands_of_next_step(owner).values()
+    assert restore[0] == "repair" and restore[-2:] == ("--backup", "FILE")
     assert "request=restore" not in str(owner.status)
     owner.world.promises.begin_recovery({})
-    run(owner, restore)
+    run(owner, (*restore, "--yes"))
     owner.round(after=60)
     assert owner.status["phase"] == "Healthy"

@@ -9,8 +9,12 @@ from functools import partial
 from etcdpilot.features.operator.requests import WITHOUT_PLAN, read_request
 from etcdpilot.model.advice import Advice, Command, Remedy, ShellSyntax, rendered
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.next_step import NextStep, Question, Repair, names_repair
+from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.pods import pod_name
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
+from etcdpilot.planning.repair.policy import UNSEATING
 
 LONGEST = 2000  # characters of a message
 OWN_WORK = ("apply", "up")
@@ -32,6 +36,24 @@ def for_reader(advice: Advice, name: ResourceName) -> str:
     for pattern, wording in WORDING.items():
         text = re.sub(pattern, wording, text)
     return text[:LONGEST]
+
+
+def step_remedy(step: NextStep, name: ResourceName) -> Remedy:
+    """Word the next step with its own command in place of `repair`, if kubectl can request that."""
+    if isinstance(step, Question) and names_repair(step.remedy):
+        return Remedy(step.text, *(step_remedy(each, name) for each in step.offered))
+    if not isinstance(step, Repair) or step.single is None:
+        return step.remedy
+    (cure, members), command = step.move, step.single
+    if cure in UNSEATING:  # the operator has one plan for all of these
+        command = Command("member replace {}", members[:1])
+    if with_kubectl(name, command) is None:
+        return step.remedy
+    if cure is not Cure.START:
+        return Remedy(step.label, command)
+    describe = name.in_namespace("describe", "pod", *(pod_name(name.name, x) for x in members))
+    why = "If a pod does not come back within some minutes, see why:"
+    return Remedy(step.label, command, why, describe)
 
 
 def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:

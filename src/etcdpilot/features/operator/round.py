@@ -44,7 +44,7 @@ from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
-from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
+from etcdpilot.model.facts import LOST_DATA
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
@@ -56,6 +56,7 @@ from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.planning.checks.ownership import lost_state_refusal
+from etcdpilot.planning.repair.policy import proposes_rebuild
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETENTION, ROLLOUT
 from etcdpilot.state.restores import begun
@@ -236,7 +237,7 @@ class Round:
         with self.noting("UpkeepFailed"):
             await self.maintain()
         with self.noting(PROPOSAL_FAILED):
-            await self.follow_own_proposal(members_without_data(status))
+            await self.follow_own_proposal(await self.look())
 
     async def review(self) -> None:
         """Bring the list of backups and the open problems up to date, after all changes."""
@@ -428,9 +429,7 @@ class Round:
 
     async def start_members(self) -> None:
         """A spec that is refused, or whose change waits, must not keep stopped members down."""
-        if self.status is None or self.status.next_step is None:
-            return
-        step = self.status.next_step
+        step = self.status.next_step if self.status else None
         can_start = isinstance(step, Repair) and step.move.cure is Cure.START
         is_refused = any(each.reason == "Refused" for each in self.problems)
         valid = self.report.status["validGeneration"]
@@ -453,15 +452,15 @@ class Round:
         self.report.write({"setback": None})
         self.waits_for = "The cluster was repaired, and is planned again."
 
-    async def follow_own_proposal(self, without_data: tuple[str, ...]) -> None:
+    async def follow_own_proposal(self, status: Status) -> None:
         """A request of a person goes first, because the status has one plan."""
         known = approval_in(self.report.resource)
         if known is not None and known.is_open and known.asked:
             return
-        if known is not None and known.has_lost_a_survivor(without_data):
+        if known is not None and known.has_lost_a_survivor(members_without_data(status)):
             proposals.record(self.report, None)
         try:
-            if wish := self.own_wish(without_data):
+            if wish := self.own_wish(status, known):
                 await self.keep_proposed(wish)
             elif known is not None and known.state is ApprovalState.WAITING:
                 proposals.record(self.report, None)
@@ -472,15 +471,19 @@ class Round:
             self.problems.append(StatusProblem.of_error(PROPOSAL_FAILED, error))
             await self.keep_proposed(Approval(" ".join(await newest_restore(self.cluster))))
 
-    def own_wish(self, without_data: tuple[str, ...]) -> Approval | None:
-        """The rest of a restore, the recovery of a lost quorum, or the first proposal of the
-        maintenance."""
-        recovery = Approval(RECOVER_QUORUM, without_data=without_data)
+    def own_wish(self, status: Status, known: Approval | None) -> Approval | None:
+        """Return the rest of a restore, the table's rebuild, or the proposal of the maintenance.
+
+        A rebuild stays proposed while the quorum is lost. Otherwise each start of a crash-looping
+        pod could withdraw the plan that a person is about to approve.
+        """
+        recovery = Approval(RECOVER_QUORUM, without_data=members_without_data(status))
         if restore := begun(self.state):
             source = restore.source
             data = f"--revision {source.revision}" if source.moment else source.name
             return Approval(f"restore {data}") if restore.verb == "restore" else recovery
-        if any(each.ailment == LOST_QUORUM for each in self.problems):
+        is_proposed = known is not None and known.is_open and known.change is None
+        if proposes_rebuild(status.next_step) or (is_proposed and not status.quorum.holds):
             return recovery
         for proposal in sorted(
             read_proposals(self.state), key=lambda x: not x.change.action.is_repair
@@ -548,8 +551,8 @@ class Round:
         return ResourceCondition("Progressing", reason == "Waiting", reason, message)
 
 
-def members_without_data(status: Status | None) -> tuple[str, ...]:
-    desired = status.diagnosis.evidence.desired if status and status.diagnosis else None
+def members_without_data(status: Status) -> tuple[str, ...]:
+    desired = status.diagnosis.evidence.desired if status.diagnosis else None
     return tuple(name for name, _ in desired.lost) if desired else ()
 
 

@@ -12,19 +12,17 @@ from etcdpilot.features.operator.conditions import (
     StatusProblem,
     timestamp,
 )
-from etcdpilot.features.operator.kubectl_advice import OWN_WORK
-from etcdpilot.features.operator.requests import ACCEPT_LOSS, OPTIONS, RESTORE
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.features.operator.kubectl_advice import OWN_WORK, step_remedy
+from etcdpilot.features.operator.requests import ACCEPT_LOSS, RESTORE
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
 from etcdpilot.model.findings import HealthQuestion
-from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair, repairs_in
-from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.next_step import RESTORES, NextStep, moves_in, repairs_in
 from etcdpilot.model.reports.maintenance import OpenProblem, Task
 from etcdpilot.model.reports.status import Status
-from etcdpilot.model.reports.survivors import RECOVER_QUORUM
-from etcdpilot.model.spec.pods import pod_name
 from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
 from etcdpilot.model.spec.upkeep_policy import Action
+from etcdpilot.workflows.repair.next_step import REBUILDS
 
 # The parts of a round. Each is the key of its failure.
 REQUEST_FAILED, CHANGE_FAILED = "RequestFailed", "ChangeFailed"
@@ -120,7 +118,7 @@ class RoundVerdict:
         diagnosed = self.status.next_step
         if diagnosed is None:
             return ""
-        remedy = self.without_repair_command(diagnosed)
+        remedy = step_remedy(diagnosed, self.name)
         repairs = repairs_in(remedy)
         if self.is_paused and repairs:
             resume = self.name.annotate(PAUSED, None)
@@ -142,32 +140,6 @@ class RoundVerdict:
             failure = failures.get(REQUEST_FAILED, failure)
         return failure.instruction if failure else remedy
 
-    def without_repair_command(self, step: NextStep) -> Remedy:
-        """Word a step by its move. Only the command line has `repair`, which makes any move."""
-        if isinstance(step, Question) and "repair" in repairs_in(step.remedy):
-            return Remedy(step.text, *map(self.without_repair_command, step.offered))
-        if not isinstance(step, Repair) or step.command is None or step.command.verb != "repair":
-            return step.remedy
-        members = step.move.members
-        replacing = Command("member replace {}", members[:1])
-        match step.move.cure:
-            case Cure.REPLACE_HOST | Cure.REJOIN | Cure.REMOVE:
-                return Remedy(step.label, replacing)
-            case Cure.FREE_SPACE:
-                return Remedy(step.label, Command("recover nospace"))
-            case Cure.PROMOTE | Cure.SET_ASIDE:
-                return Remedy(step.label, Command("apply"))
-            case Cure.REBUILD if all(each[0] in OPTIONS[RECOVER_QUORUM] for each in step.options):
-                options = (word for each in step.options for word in each)
-                return Remedy(step.label, Command(words=(*RECOVER_QUORUM.split(), *options)))
-            case Cure.START:
-                pods = (pod_name(self.name.name, each) for each in members)
-                describe = self.name.in_namespace("describe", "pod", *pods)
-                why = "If a pod does not come back within some minutes, see why:"
-                return Remedy("Start what is down:", Command("up"), why, describe)
-            case _:
-                return step.remedy
-
     def is_cure(self, plan: Approval, diagnosed: NextStep) -> bool:
         """Tell whether this plan waits, and is for this fault. A restore that somebody asked for
         yesterday is not the answer to one member that is down."""
@@ -179,7 +151,7 @@ class RoundVerdict:
             return plan.change.action.is_repair and not self.status.healthy
         if diagnosed.cause.denies is HealthQuestion.DATA:
             return plan.request.startswith((RESTORE, ACCEPT_LOSS))
-        needs_rebuild = not repairs_in(self.without_repair_command(diagnosed)).isdisjoint(RESTORES)
+        needs_rebuild = any(move.cure in REBUILDS for move in moves_in(diagnosed))
         needs_rebuild |= any(each.ailment in (LOST_QUORUM, LOST_DATA) for each in self.failures)
         return not plan.asked or (needs_rebuild and plan.request.startswith(RESTORES))
 

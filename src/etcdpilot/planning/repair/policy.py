@@ -9,7 +9,7 @@ from datetime import datetime
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.next_step import NextStep, Question, Repair, Topic
+from etcdpilot.model.next_step import NextStep, Question, Topic, moves_in
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -39,9 +39,18 @@ def move_of(step: NextStep | None) -> Move | None:
 
     Time can answer that question. Every other one is for a person.
     """
-    if isinstance(step, Question) and step.topic is Topic.LOST_HOST:
-        step = next((each for each in step.answers if isinstance(each, Repair)), None)
-    return step.move if isinstance(step, Repair) else None
+    if isinstance(step, Question) and step.topic is not Topic.LOST_HOST:
+        return None
+    return next(iter(moves_in(step)), None)
+
+
+def proposes_rebuild(step: NextStep | None) -> bool:
+    """Tell whether a rebuild is next, and needs only a person's consent to its plan.
+
+    One that leaves members out is not proposed: only a person knows that their hosts are gone.
+    """
+    is_about_loss = isinstance(step, Question) and step.topic is Topic.DATA_LOSS
+    return is_about_loss and Move(Cure.REBUILD) in moves_in(step)
 
 
 def automatic_change(

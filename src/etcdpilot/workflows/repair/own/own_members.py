@@ -131,7 +131,8 @@ class OwnMembers:
         if isinstance(step, ManualTask) or await self.works_by_hand(step):
             return step
         command = Command(words=("repair", *chain.from_iterable(step.options)))
-        return replace(step, remedy=Remedy(step.label, command), command=command)
+        remedy = Remedy(step.label, command)
+        return replace(step, remedy=remedy, command=command, single=step.command)
 
     async def works_by_hand(self, repair: Repair) -> bool:
         """Tell whether the repair's own command, typed by a user, would make just this move.
