@@ -16,6 +16,7 @@ from etcdpilot.backups.verification import backups
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.console.selecting.cluster_selection import selected_again
 from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
+from etcdpilot.diagnosing.summary.questions import health_answers
 from etcdpilot.diagnosing.summary.status_view import with_change
 from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
@@ -25,6 +26,7 @@ from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.health_answers import Overall
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
@@ -339,8 +341,10 @@ class WatchedCluster:
         return rows, self.status.alarms, backup, self.status.change is None, self._transitions
 
     def _diagnosis_pause(self) -> float:
-        is_fine = self.undiagnosed is None and self.diagnosis and not self.diagnosis.is_bad
-        return DIAGNOSE_SECONDS if is_fine else TROUBLE_SECONDS
+        if self.undiagnosed is not None or self.diagnosis is None:
+            return TROUBLE_SECONDS
+        health = health_answers(self.diagnosis.evidence, self.diagnosis.findings)
+        return DIAGNOSE_SECONDS if health.overall is Overall.HEALTHY else TROUBLE_SECONDS
 
     async def _diagnose(self) -> None:
         context, members = self.connected(), self._members()

@@ -1,4 +1,4 @@
-"""Is the cluster fine? One verdict for the Overview, the header and the title of every page."""
+"""Words the verdict of `status` and `doctor` for the Overview, and the title of every page."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.health_answers import Overall, Reply
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import briefly, plural, size
@@ -22,6 +23,8 @@ from etcdpilot.model.units import briefly, plural, size
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.health_answers import HealthAnswers
     from etcdpilot.model.reports.maintenance import OpenProblem
     from etcdpilot.model.reports.status import Status
 
@@ -72,40 +75,80 @@ def judged(cluster: WatchedCluster) -> Status | None:
 
 
 def verdict(cluster: WatchedCluster) -> HealthVerdict:
-    status = judged(cluster)
+    """Word what `status` says of the members now, and `doctor` while its diagnosis is current."""
+    status, diagnosis = judged(cluster), cluster.present_diagnosis
     if cluster.problem is not None:
         return HealthVerdict("bad", cluster.problem.what, "Unknown")
     if status is None:
+        name = cluster.name or "the cluster"
+        return HealthVerdict("work", f"Connecting to {name}…", "Connecting")
+    health = health_answers(diagnosis.evidence, status.findings) if diagnosis else None
+    is_bad = status.is_bad or (health is not None and health.overall is Overall.UNHEALTHY)
+    if status.change and not (
+        is_bad and (other_faults(status.findings) or not status.is_as_planned)
+    ):
+        return during_change(status)
+    if is_bad:
+        sentence, word = outage(status) or degradation(status, health)
         return HealthVerdict(
-            "work", f"Connecting to {cluster.name or 'the cluster'}…", "Connecting"
+            "bad", f"{sentence} {status.change}." if status.change else sentence, word
         )
-    if status.change is None:
-        return outage(status) or degradation(status) or good_health(cluster, status)
-    trouble = outage(status) or degradation(status)
-    if trouble and (other_faults(status.findings) or not status.is_as_planned):
-        return trouble._replace(sentence=f"{trouble.sentence} {status.change}.")
+    members = f"The members of {status.name} are healthy"
+    if cluster.bad_file is not None:
+        return HealthVerdict("warn", f"{members}, but the cluster file cannot be used.", "Bad file")
+    if cluster.undiagnosed is not None:
+        return HealthVerdict("warn", f"{members}, but the other checks have failed.", "Not checked")
+    if diagnosis is None or health is None:
+        return HealthVerdict("work", f"{members}. The other checks are running…", "Checking")
+    further = [each.trouble for each in further_problems(cluster)]
+    if errors := [each for each in further if each.severity.is_bad]:
+        sentence = f"{status.name} is up, but its maintenance has {plural(len(errors), 'error')}."
+        return HealthVerdict("bad", f"{sentence} {errors[0].what}", "Needs attention")
+    if health.overall is Overall.UNPROVEN:
+        doubt = next(each.reason for each in health.answers.values() if each.is_in_doubt)
+        return HealthVerdict("warn", f"{members}, but a check has failed: {doubt}.", "Not checked")
+    return good_health(cluster, status.name, diagnosis)
+
+
+def during_change(status: Status) -> HealthVerdict:
     sentence = f"{status.name} is being changed: {status.change}."
     if not status.quorum.holds:
         return HealthVerdict("warn", f"{sentence} It accepts no writes meanwhile.", "Changing")
     return HealthVerdict("work", sentence, "Changing")
 
 
-def outage(status: Status) -> HealthVerdict | None:
+def outage(status: Status) -> tuple[str, str] | None:
+    """Return the sentence and the word for a cluster of which no quorum is seen."""
     name, quorum = status.name, status.quorum
     if status.is_missing:
-        return HealthVerdict("warn", f"{name} does not exist yet.", "Not built")
+        return f"{name} does not exist yet.", "Not built"
     if not quorum.voters:
-        return HealthVerdict("bad", f"{name} gives no member list.", "Unknown")
+        return f"{name} gives no member list.", "Unknown"
     if quorum_word(quorum) == UNSEEN:
-        sentence = f"No quorum of {name} can be seen from here."
-        return HealthVerdict("bad", sentence, "Unreachable")
+        return f"No quorum of {name} can be seen from here.", "Unreachable"
     if not quorum.holds:
-        sentence = f"{name} cannot accept writes: it has no quorum."
-        return HealthVerdict("bad", sentence, "No quorum")
+        return f"{name} cannot accept writes: it has no quorum.", "No quorum"
     return None
 
 
-def degradation(status: Status) -> HealthVerdict | None:
+def degradation(status: Status, health: HealthAnswers | None) -> tuple[str, str]:
+    """Return the sentence and the word for a cluster that has a quorum, but is not healthy."""
+    name, failures = status.name, failed_members(status)
+    if status.alarms:
+        also = f" Also, {failures}." if failures else ""
+        return f"{name} has raised an alarm: {status.alarms[0]}.{also}", "Alarm"
+    if failures:
+        return f"{name} is up, but {failures}.", "Degraded"
+    if errors := [each for each in status.findings if each.severity.is_bad]:
+        sentence = f"{name} is up, but has {plural(len(errors), 'error')}. {title_of(errors[0])}."
+        return sentence, "Needs attention"
+    answers = health.answers.values() if health and status.healthy else ()
+    reason = next((x.reason for x in answers if x.reply is Reply.NO), "not every member votes")
+    return f"{name} is up, but is not healthy: {reason}.", "Degraded"
+
+
+def failed_members(status: Status) -> str:
+    """Say how the members do that have failed, such as "etcd-2 is down"."""
     failed = [row for row in status.members if row.errors or row.state == "down"]
     failed = [row for row in failed if row.state not in ("absent", "added")] or failed
     clauses = []
@@ -114,55 +157,22 @@ def degradation(status: Status) -> HealthVerdict | None:
         one, several = (one, several) if is_bad else ("has an error", "have errors")
         names = tuple(row.name for row in failed if row.state == state)
         clauses.append(f"{listed(names)} {several if len(names) > 1 else one}")
-    if status.alarms:
-        sentence = f"{status.name} has raised an alarm: {status.alarms[0]}."
-        sentence += f" Also, {listed(tuple(clauses))}." if clauses else ""
-        return HealthVerdict("bad", sentence, "Alarm")
-    if clauses:
-        return HealthVerdict(
-            "bad", f"{status.name} is up, but {listed(tuple(clauses))}.", "Degraded"
-        )
-    worst = status.worst
-    if worst is not None and worst.severity.is_bad:
-        errors = sum(each.severity.is_bad for each in status.findings)
-        sentence = f"{status.name} is up, but has {plural(errors, 'error')}. {title_of(worst)}."
-        return HealthVerdict("bad", sentence, "Needs attention")
-    if not status.healthy:
-        return HealthVerdict(
-            "warn", f"{status.name} is up, but not every member votes.", "Degraded"
-        )
-    return None
+    return listed(tuple(clauses)) if clauses else ""
 
 
-def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
-    name, findings = status.name, findings_of(cluster)
-    if cluster.bad_file is not None:
-        sentence = f"The members of {name} are healthy, but the cluster file cannot be used."
-        return HealthVerdict("warn", sentence, "Bad file")
-    if cluster.undiagnosed is not None:
-        sentence = f"The members of {name} are healthy, but the other checks have failed."
-        return HealthVerdict("warn", sentence, "Not checked")
-    if cluster.present_diagnosis is None:
-        sentence = f"The members of {name} are healthy. The other checks are running…"
-        return HealthVerdict("work", sentence, "Checking")
-    further = [each.trouble for each in further_problems(cluster)]
-    if errors := [each for each in further if each.severity.is_bad]:
-        sentence = f"{name} is up, but its maintenance has {plural(len(errors), 'error')}."
-        return HealthVerdict("bad", f"{sentence} {errors[0].what}", "Needs attention")
-    warnings = [each.what.removesuffix(".") for each in further]
+def good_health(cluster: WatchedCluster, name: str, diagnosis: Diagnosis) -> HealthVerdict:
+    """Word a healthy cluster, with the first of its warnings."""
+    findings = findings_of(cluster)
+    warnings = [each.trouble.what.removesuffix(".") for each in further_problems(cluster)]
     warnings += [title_of(each) for each in findings if each.severity is Severity.WARNING]
     if warnings:
         counted, first = plural(len(warnings), "warning"), warnings[0]
         return HealthVerdict("warn", f"{name} is healthy, with {counted}. {first}.", counted)
-    answers = health_answers(cluster.present_diagnosis.evidence, findings).answers
-    if doubt := next((each for each in answers.values() if each.is_in_doubt), None):
-        sentence = f"The members of {name} are healthy, but a check has failed: {doubt.reason}."
-        return HealthVerdict("warn", sentence, "Not checked")
     for figure in key_figures(cluster):
         if figure.worry and figure.kind in ("bad", "warn"):
             return HealthVerdict("warn", f"{name} is healthy, but {figure.worry}.", "1 warning")
     rest = "Nothing is urgent." if findings else "There is nothing to do."
-    if is_data_uncompared(cluster.present_diagnosis.evidence):
+    if is_data_uncompared(diagnosis.evidence):
         rest = "The data of its members was not compared."
     return HealthVerdict("good", f"{name} is healthy. {rest}", "Healthy")
 

@@ -7,7 +7,6 @@ import re
 import time
 from copy import replace
 from datetime import UTC, datetime, timedelta
-from types import SimpleNamespace
 from urllib.parse import quote
 
 import pytest
@@ -22,6 +21,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -30,8 +30,10 @@ from etcdpilot.model.reports.logs import LogLine
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord
+from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.features.dashboard import sample_dashboard
 from tests.unit.features.dashboard.sample_dashboard import NAMES, PLACES, Browser, status
+from tests.unit.workflows.repair.broken_clusters import diagnosed
 
 browser, cluster = sample_dashboard.browser, sample_dashboard.cluster  # fixtures
 
@@ -183,8 +185,14 @@ async def test_keys_that_are_listed_without_quorum_are_said_to_be_a_members_copy
 
 def test_the_banner_counts_warnings_as_doctor_does_and_names_the_first(cluster: WatchedCluster):
     slow = tuple(Finding("DISK-002", Severity.WARNING, x, "Slow.", "Why.", "Do.") for x in NAMES)
-    cluster.diagnosis = SimpleNamespace(findings=slow)
+    cluster.diagnosis = diagnosed(cluster_evidence(), *slow)
     assert f"3 warnings. {EXPLANATIONS['DISK-002'].title}" in verdict(cluster).sentence
+
+
+def test_a_warning_does_not_hide_that_a_check_has_failed(cluster: WatchedCluster):
+    slow = Finding("DISK-002", Severity.WARNING, "etcd-0", "Slow.", "Why.", "Do.")
+    cluster.diagnosis = diagnosed(cluster_evidence(alarms=Unknown("it timed out")), slow)
+    assert verdict(cluster).word == "Not checked"
 
 
 @pytest.mark.parametrize(
