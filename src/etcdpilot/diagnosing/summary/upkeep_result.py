@@ -97,10 +97,15 @@ CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("upkeep run 
 
 
 def doctor_result(diagnosis: Diagnosis) -> TaskResult:
-    """Make the result of the task `doctor`. Only errors fail it."""
+    """Make the result of the task `doctor`. Only errors fail it.
+
+    While a change runs, a warning may be of this moment only, so the next run has to find it.
+    """
     findings = [as_problem(each, diagnosis) for each in diagnosis.findings]
     errors = [each for each in findings if each.severity.is_bad]
     warnings = [each for each in findings if each.severity is Severity.WARNING]
+    if diagnosis.change:
+        warnings = [each for each in warnings if each.rule == CHANGE_IN_PROGRESS]
     if errors:
         errors = [each.reworded(diagnosis.advice_for(each)) for each in errors]
         errors[0] = errors[0].reworded(ending_with_repair(errors[0].remedy, diagnosis.next_step))
@@ -127,7 +132,8 @@ def as_problem(finding: Finding, diagnosis: Diagnosis) -> Finding:
 def skipped_checks(diagnosis: Diagnosis) -> Iterator[SkippedCheck]:
     evidence, desired = diagnosis.evidence, diagnosis.evidence.desired
     rules = {each.rule for each in diagnosis.findings if each.severity.is_bad}
-    if not diagnosis.quorum.holds or (desired and (desired.restoring or desired.being_destroyed)):
+    is_replaced = desired and (desired.restoring or desired.being_destroyed)
+    if diagnosis.change or is_replaced or not diagnosis.quorum.holds:
         yield SkippedCheck(except_codes=(CLUSTER_UNOPENED, CHANGE_IN_PROGRESS))
         return
     for member in members_of(evidence):
@@ -137,7 +143,7 @@ def skipped_checks(diagnosis: Diagnosis) -> Iterator[SkippedCheck]:
     if rules & {OUTDATED_STATE, CLUSTER_UNOPENED}:
         yield SkippedCheck(except_codes=OF_AVAILABILITY)
         return
-    if diagnosis.change or (desired and desired.is_changing):
+    if desired and desired.is_changing:
         yield SkippedCheck(
             codes=(INTERRUPTED_CHANGE, DRIFTED, NEXT_START_FAILS, NEXT_START_LOSES_DATA)
         )

@@ -11,12 +11,13 @@ from enum import Enum
 from msgspec import Struct
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.code_names import WRONG_HOST_CLOCK
+from etcdpilot.model.code_names import CHANGE_IN_PROGRESS, WRONG_HOST_CLOCK
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.json_values import AwareTime
 
 UNCHECKED = "unchecked"  # begins the key of a skipped check
+LOCK = "lock"  # ends it, if another command has the lock
 
 CLOCK_FIRST = (
     "The clocks of this machine and the hosts differ. Correct that first. Only if this remains:"
@@ -90,6 +91,11 @@ class Trouble(Struct, frozen=True):
     @property
     def is_finding(self) -> bool:
         return self.key.startswith(f"{self.code} ")
+
+    @property
+    def is_about_change(self) -> bool:
+        """Tell whether it says only that another command was changing the cluster."""
+        return self.code == CHANGE_IN_PROGRESS or self.key == f"{UNCHECKED} {LOCK}"
 
     @property
     def is_skipped_check(self) -> bool:

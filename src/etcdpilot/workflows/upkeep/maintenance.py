@@ -25,6 +25,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health import ProofOf
 from etcdpilot.model.reports.maintenance import (
+    LOCK,
     NOTHING_CHECKED,
     Outcome,
     SkippedCheck,
@@ -118,7 +119,7 @@ async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
         return TaskResult(task, Outcome.WAITING, error.what, unchecked=(ONLY_PLANNED,))
     except Busy as error:
         what = "The maintenance cannot change the cluster, because another command has the lock."
-        blocked = SkippedCheck("", what, error.summary, error.advice, about="lock")
+        blocked = SkippedCheck("", what, error.summary, error.advice, about=LOCK)
         return TaskResult(task, Outcome.WAITING, error.what, unchecked=(blocked,))
     except EtcdpilotError as error:
         return failed(task, error)

@@ -9,11 +9,12 @@ from msgspec import Struct
 
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble, UpkeepRecord
-from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
+from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList, is_lasting
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS, read_proposals
 from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.doctor.running_change import running_change
 from etcdpilot.workflows.doctor.timers import TIMER_CODES, timer_findings
 
 
@@ -42,7 +43,14 @@ def current_overview(chosen: Cluster, now: datetime) -> UpkeepOverview:
 
 
 def with_timer_problems(record: UpkeepRecord, chosen: Cluster, now: datetime) -> UpkeepRecord:
-    """Replace what is recorded about the timer by a new look: a dead one records nothing."""
+    """Replace what is recorded about the timer by a new look: a dead one records nothing.
+
+    A change that a run has met is left out once it has ended. One that has lasted may be that of
+    another machine, which only the next run can tell.
+    """
+    met = [x.key for x in record.open_problems if x.trouble.is_about_change and not is_lasting(x)]
+    if met and running_change(StateFolder(chosen.state), now) is None:
+        record = record.without_problems(met)
     since = {each.key: each.since for each in record.open_problems}
     findings = timer_findings(chosen.wanted, chosen.state, now)
     troubles = [Trouble.of(each) for each in findings if each.severity is not Severity.INFO]
