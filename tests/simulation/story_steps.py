@@ -1,6 +1,6 @@
 """Steps that several stories on simulated hosts share."""
 
-from lab.generators.simulate.actions import DAY, edit
+from lab.generators.simulate.actions import DAY, edit, fault
 
 
 def wait(user, days):
@@ -13,6 +13,14 @@ def must(user, command, code=0):
     result = user.type(command)
     assert result.code == code, result.text
     return result.text
+
+
+def fill_with_history(user):
+    """Fill the database with so many writes that the compaction of the old ones frees it."""
+    leader = user.world.leader
+    leader.data.store = leader.store.next(revision=leader.store.revision + 100_000)
+    user.world.settle()
+    fault(user, "fill", 0)
 
 
 def begin_change(user, restarts):

@@ -1,25 +1,22 @@
-"""`status`, `doctor`, `upkeep run` and the dashboard give the same verdict and the same first
-remedy, whatever is wrong."""
+"""`status`, `doctor`, `repair`, the timer and the dashboard give the same verdict and the same next
+step, whatever is wrong. operated/test_one_judgement.py adds the operator."""
 
-import json
 import re
 from datetime import timedelta
-from html import unescape
 
 import pytest
 
-from etcdpilot.console.selecting.endpoints import ClusterOptions, opened
-from etcdpilot.features.dashboard.command import watched
-from etcdpilot.features.dashboard.health import verdict
-from etcdpilot.features.dashboard.news import News
-from etcdpilot.features.dashboard.pages.overview import findings_view
-from etcdpilot.workflows.change.answers import status_of_cluster
 from lab.generators.simulate import advice, company
 from lab.generators.simulate.actions import fault, lose_state
-from lab.generators.simulate.terminal import KILLED, Command
+from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import PATRONI_HOST
 from lab.generators.simulate.world.patroni import PatroniHost
-from tests.simulation.story_steps import begin_change, wait
+from tests.simulation.readers import (
+    document_of,
+    on_the_dashboard,
+    require_same_step,
+)
+from tests.simulation.story_steps import begin_change, fill_with_history, wait
 
 
 def faults(*names):
@@ -61,16 +58,18 @@ def expiring_at_patroni(user):
 
 
 REPAIR = "etcdpilot repair"
+TIMER = "upkeep run --only repair --only doctor"
 # Only `pki rescue --new-ca` replaces a CA whose key is lost.
 SINGLE_REPAIR = re.compile(r"etcdpilot (recover (nospace|quorum)|pki rescue(?! --new-ca))")
 EXTERNAL = {"origin": "external", "tls": "given"}
+TO_HTTP = "a change to http was interrupted"  # `apply` finishes that, and no repair
 OF_MEMBERS = {
     "a member is stopped": faults("stop"),
     "a host is lost": faults("lose"),
     "a member has lost its data": faults("wipe"),
     "two members are stopped": faults("stop", "stop"),
     "two hosts are lost": faults("lose", "lose"),
-    "the database is full": faults("fill"),
+    "the database is full": fill_with_history,
     "the database is full, and a member is stopped": faults("fill", "stop"),
 }
 WITH_HOSTS = {
@@ -79,7 +78,7 @@ WITH_HOSTS = {
     "all members are stopped": faults("stop", "stop", "stop"),
     "all hosts are lost": faults("lose", "lose", "lose"),
     "a restore was interrupted": killed("restore latest", "configure"),
-    "a change to http was interrupted": lambda user: begin_change(user, 1),
+    TO_HTTP: lambda user: begin_change(user, 1),
     "a destruction was interrupted": killed("destroy --yes-i-mean prod", "stop"),
     "two members have not joined since a recovery": recovered,
     "old members are back after a recovery": returned,
@@ -101,27 +100,22 @@ CASES = {
         expiring_at_patroni,
     ),
 }
+UNATTENDED = {
+    "a host is lost": "waits. etcd-0 does not answer",
+    "two of five hosts are lost": "waits. etcd-0 does not answer",
+    "the database is full": "compact the history",
+    "external: the database is full": "a change is proposed",
+}
 
 
-def document_of(user, command):
-    result = user.site.run((*command.split(), "-o", "json"))
-    return result.code, json.loads(result.text)
-
-
-def on_the_dashboard(user):
-    """The kind of its verdict, and its findings as text."""
-
-    async def look():
-        (cluster,) = watched((), None, ClusterOptions(), News())
-        cluster.chosen = cluster.choose()
-        async with opened(cluster.chosen) as cluster.context:
-            cluster.status = await status_of_cluster(cluster.context)
-            await cluster._diagnose()
-        return verdict(cluster)[0], findings_view(cluster, changes=False)
-
-    user.world.controller = Command(user.site.stage, user.site.home, 0, lambda: None)
-    kind, view = user.site.stage.run(look())
-    return kind, unescape(re.sub("<button.*?</button>|<[^>]+>", " ", view))
+def expected_of_timer(case, diagnosis):
+    """Return what its task `repair` says. It takes the step of `doctor`, or none."""
+    if case in UNATTENDED:
+        return UNATTENDED[case]
+    if not diagnosis["cluster"]["quorum"]["holds"]:
+        return "No quorum is seen"
+    is_repair = diagnosis["next_step"]["kind"] != "task" and case != TO_HTTP
+    return "the next repair is left to a person" if is_repair else "nothing to repair"
 
 
 def words(text):
@@ -129,7 +123,7 @@ def words(text):
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case, tmp_path):
+def test_all_give_the_same_verdict_and_the_same_next_step(begin, case, tmp_path):
     variant, cause = CASES[case]
     user = begin(**variant)
     cause(user)
@@ -152,7 +146,8 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case, tmp_pa
         assert words(remedy) in words(said)
         assert advice.suggestions(said)[:1] == commands, said
 
-    kind, view = on_the_dashboard(user)
+    kind, view, shown = on_the_dashboard(user)
+    require_same_step(user, diagnosis["next_step"], status, shown)
     assert kind == "bad" and re.findall(r"\b[A-Z]+-?\d+\b", view)[0] == first["rule"], view
     assert words(remedy) in words(view)
 
@@ -168,6 +163,7 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case, tmp_pa
     report = (tmp_path / "report.md").read_text()
     assert words(remedy) in words(report) and "What to do:** Next step" not in report
     assert not SINGLE_REPAIR.search(" ".join((said, view, problems, screen, report)))
+    assert expected_of_timer(case, diagnosis) in user.type("upkeep run --only repair").text
 
 
 @pytest.mark.parametrize("case", OF_MEMBERS)
@@ -180,7 +176,7 @@ def test_doctor_deep_fails_whenever_health_does(begin, case):
 @pytest.mark.parametrize("variant", [{}, {"origin": "adopted"}, EXTERNAL], ids=str)
 def test_all_are_content_with_a_healthy_cluster(begin, variant):
     user = begin(**variant)
-    for command in ("status", "doctor", "doctor --deep", "upkeep run --only doctor"):
+    for command in ("status", "doctor", "doctor --deep", "repair", TIMER):
         assert user.type(command).code == 0, user.transcript[-1]
     assert on_the_dashboard(user)[0] != "bad"
 

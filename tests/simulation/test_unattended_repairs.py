@@ -9,6 +9,7 @@ from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.variants import HOSTS
 from lab.generators.simulate.world.api import EtcdApi
 from lab.generators.simulate.world.network import Socket
+from tests.simulation.story_steps import fill_with_history
 
 REPAIR = "upkeep run --only repair"
 LEFT = "the next repair is left to a person"
@@ -103,10 +104,7 @@ def test_a_learner_that_has_never_started_is_removed_once_that_has_lasted(begin,
 @pytest.mark.parametrize("variant", [{}, EXTERNAL], ids=str)
 def test_space_is_freed_at_once(begin, variant):
     user = permitting(begin(**variant), "nospace")
-    leader = user.world.leader
-    leader.data.store = leader.store.next(revision=leader.store.revision + 100_000)
-    user.world.settle()
-    fault(user, "fill", 0)
+    fill_with_history(user)
     assert "disarm the alarm NOSPACE" in after_runs(user, 1)
 
 

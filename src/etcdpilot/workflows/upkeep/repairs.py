@@ -3,6 +3,7 @@
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import metrics_of
+from etcdpilot.diagnosing.summary.status_view import status_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge
 from etcdpilot.model.etcd.comparison import Effort
@@ -23,7 +24,7 @@ from etcdpilot.planning.repair.policy import automatic_change, changes_to_make, 
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import with_retired
-from etcdpilot.workflows.doctor.diagnose import diagnose
+from etcdpilot.workflows.doctor.diagnose import diagnose, needs_hosts
 from etcdpilot.workflows.repair.advice import with_next_step
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
@@ -59,7 +60,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
             unchecked.append(SkippedCheck(change.key))
         except EtcdpilotError as error:
             troubles.append(Trouble.of_error(change.key, error))
-    if not (has_quorum or done):
+    if not (has_quorum or done or diagnosis.change):
         outage = LeftUnhealthy("No quorum is seen from here.", remedy=USE_REPAIR)
         troubles.append(Trouble.of_error("quorum", outage))
     text = "; ".join([*done, *waiting, *(each.what for each in troubles)])
@@ -75,12 +76,12 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
 async def next_repair(cluster: MaintainedCluster) -> tuple[Diagnosis, AutomaticChange | None]:
     """Diagnose the cluster as it was last applied. Also return what the policy makes of its step.
 
-    No host is asked unless the members' answers show a fault.
+    No host is asked unless a glance finds a fault, or leaves a doubt.
     """
     applied = cluster.without_edits()
     async with applied.opened() as context:
         diagnosis = await diagnose(context, Depth.GLANCE)
-        if not diagnosis.is_bad:
+        if not (diagnosis.is_bad or needs_hosts(diagnosis, status_of(diagnosis))):
             return diagnosis, None
         diagnosis = await diagnose(context, Depth.HOSTS, effort=Effort.NONE)
         diagnosis = await with_next_step(applied.chosen, context, diagnosis)
