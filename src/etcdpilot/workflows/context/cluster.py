@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -120,15 +120,26 @@ class Cluster(Struct, frozen=True):
         """Read `config` once, so that all later uses see the same members and certificates."""
         return self.reached_by(self.config) if self.access else self
 
-    def open(self, *, needs_members: bool = True) -> AbstractAsyncContextManager[ClusterContext]:
+    @asynccontextmanager
+    async def open(self, *, needs_members: bool = True) -> AsyncIterator[ClusterContext]:
         """Connect to the cluster. This writes nothing.
 
         If no cluster file lists the members, one of them has to answer. Without `needs_members`,
         none is asked, and the endpoints stand for them.
         """
-        from etcdpilot.workflows.context.cluster_context import open_selected
+        from etcdpilot.workflows.context.cluster_context import open_cluster, open_without_records
 
-        return open_selected(self, needs_members=needs_members)
+        if self.access is None:
+            async with open_cluster(self.wanted, self.state, self.warnings) as context:
+                user, password = self.login()
+                if user:
+                    context.connection.log_in_as(user, password)
+                yield context
+        else:
+            async with open_without_records(
+                self.config, self.name, self.root, needs_members=needs_members
+            ) as context:
+                yield context
 
 
 def lacks_state(wanted: ClusterSpec, root: Path) -> bool:

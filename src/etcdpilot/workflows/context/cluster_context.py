@@ -54,7 +54,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.model.steps.volume_steps import ChangeVolumes
     from etcdpilot.state.journal import Journal
-    from etcdpilot.workflows.context.cluster import Cluster
 
 
 # these warnings about a release are shown only when members are created with it
@@ -261,23 +260,19 @@ def with_retired(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
 
 
 @asynccontextmanager
-async def open_selected(cluster: Cluster, *, needs_members: bool) -> AsyncIterator[ClusterContext]:
-    """See `Cluster.open`. Without a cluster file, the name and the state follow from the ID."""
-    if cluster.access is None:
-        async with open_cluster(cluster.wanted, cluster.state, cluster.warnings) as context:
-            user, password = cluster.login()
-            if user:
-                context.connection.log_in_as(user, password)
-            yield context
-        return
+async def open_without_records(
+    config: ClientConfig, name: str, root: Path | None, *, needs_members: bool
+) -> AsyncIterator[ClusterContext]:
+    """The part of `Cluster.open` that has only a client's configuration.
 
+    The `name` and the state directory `root` come from a cluster file, or else follow from the ID.
+    """
     from etcdpilot.model.spec.external import external_cluster
     from etcdpilot.workflows.context.external import open_endpoints
 
-    config = cluster.config
     async with open_endpoints(config) as connection:
         entries: tuple[RosterEntry, ...] = ()
-        name, identity = cluster.name, None
+        identity = None
         if needs_members:
             from etcdpilot.observing.members.external import find_cluster
 
@@ -288,10 +283,9 @@ async def open_selected(cluster: Cluster, *, needs_members: bool) -> AsyncIterat
             identity = Identity(name, "", found.roster.cluster, ids, formed=True)
         access = ClientAccess(config.endpoints, user=config.user or "")
         wanted = external_cluster(name, access, entries)
-        root = cluster.root or root_without_file(identity.cluster_id if identity else "")
         context = ClusterContext(
             wanted,
-            StateFolder(root),
+            StateFolder(root or root_without_file(identity.cluster_id if identity else "")),
             hosts_of(wanted),
             connection,
             external_identity=identity,
@@ -302,7 +296,7 @@ async def open_selected(cluster: Cluster, *, needs_members: bool) -> AsyncIterat
             yield context
         except EtcdpilotError as error:
             if needs_members:
-                advise_without_hosts(error, context, has_file=cluster.has_file)
+                advise_without_hosts(error, context, has_file=root is not None)
             raise
 
 
