@@ -38,7 +38,7 @@ from etcdpilot.state.serials import note_leaving
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.etcd.api.cluster import Cluster
+    from etcdpilot.etcd.api.cluster import ClusterService
 
 PATIENCE = 60.0
 UNHEALTHY = "unhealthy cluster"  # the words of etcd
@@ -64,7 +64,7 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
         """Tell whether this entry of the member list has a peer URL of the new learner."""
         return bool(set(entry.peer_urls) & set(step.peer_urls))
 
-    async def add(cluster: Cluster) -> None:
+    async def add(cluster: ClusterService) -> None:
         """Send the request. If etcd stays unhealthy, refuse if failed voters are the reason."""
         nonlocal has_checked_voters
         try:
@@ -112,7 +112,7 @@ async def require_voters(step: AddLearner, context: StepContext) -> None:
 
 async def change_list(
     is_done: Callable[[tuple[MemberEntry, ...]], bool],
-    change: Callable[[Cluster], Awaitable[object]],
+    change: Callable[[ClusterService], Awaitable[object]],
     show: Callable[[str], None],
     context: StepContext,
 ) -> None:
@@ -145,7 +145,7 @@ async def change_list(
 
 async def answering_voters(
     listed: tuple[MemberEntry, ...], connection: ClusterConnection
-) -> list[Cluster]:
+) -> list[ClusterService]:
     """Return the cluster API of each listed voter that answers, and follows a leader."""
     voters = {entry.id for entry in listed if not entry.is_learner}
     return [
@@ -229,7 +229,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
     await answers((name,), context)
 
 
-def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Cluster:
+def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> ClusterService:
     """Return the cluster API of the leader, or of any member if the leader is not known.
 
     Before 3.5.28 and 3.6.6, a follower passes a promotion on without the user of the certificate,

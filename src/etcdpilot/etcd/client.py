@@ -17,7 +17,7 @@ from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.api.auth import Auth
-    from etcdpilot.etcd.api.cluster import Cluster
+    from etcdpilot.etcd.api.cluster import ClusterService
     from etcdpilot.etcd.api.kv import Kv
     from etcdpilot.etcd.api.leases import Leases
     from etcdpilot.etcd.api.maintenance import Maintenance
@@ -93,10 +93,10 @@ class CoreClient:
         return Leases(self._calls)
 
     @cached_property
-    def cluster(self) -> Cluster:
-        from etcdpilot.etcd.api.cluster import Cluster
+    def cluster(self) -> ClusterService:
+        from etcdpilot.etcd.api.cluster import ClusterService
 
-        return Cluster(self._calls)
+        return ClusterService(self._calls)
 
     @cached_property
     def maintenance(self) -> Maintenance:

@@ -84,7 +84,7 @@ ENTERED = "async with client.lock(NAME), or AsyncExitStack().enter_async_context
 PARTS = {
     "Auth": AUTH,
     "Client": CLIENT,
-    "Cluster": CLUSTER,
+    "ClusterService": CLUSTER,
     "Kv": CLIENT,
     "Leases": LEASES,
     "Lock": {"acquire": ENTERED, "release": ENTERED},

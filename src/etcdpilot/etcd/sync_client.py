@@ -17,7 +17,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, cont
 from typing import TYPE_CHECKING, Any, Concatenate, Self, cast
 
 from etcdpilot.etcd.api.auth import Auth
-from etcdpilot.etcd.api.cluster import Cluster
+from etcdpilot.etcd.api.cluster import ClusterService
 from etcdpilot.etcd.api.keep_alive import KeptLease
 from etcdpilot.etcd.api.leases import Leases
 from etcdpilot.etcd.api.maintenance import Maintenance
@@ -167,12 +167,12 @@ class SyncLeases(SyncPart):
 class SyncCluster(SyncPart):
     """The members: list, add, promote, update, remove."""
 
-    list = _sync(Cluster.list)
-    add = _sync(Cluster.add)
-    add_learner = _sync(Cluster.add_learner)
-    promote = _sync(Cluster.promote)
-    update = _sync(Cluster.update)
-    remove = _sync(Cluster.remove)
+    list = _sync(ClusterService.list)
+    add = _sync(ClusterService.add)
+    add_learner = _sync(ClusterService.add_learner)
+    promote = _sync(ClusterService.promote)
+    update = _sync(ClusterService.update)
+    remove = _sync(ClusterService.remove)
 
 
 class SyncAuth(SyncPart):

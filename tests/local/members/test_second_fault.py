@@ -14,14 +14,14 @@ pytestmark = pytest.mark.local
 # Kills the process VICTIM when the request AFTER has succeeded for the first time.
 PROGRAM = """
 import os
-from etcdpilot.etcd.api.cluster import Cluster
-request = getattr(Cluster, os.environ["AFTER"])
+from etcdpilot.etcd.api.cluster import ClusterService
+request = getattr(ClusterService, os.environ["AFTER"])
 async def with_crash(*arguments, **options):
     answer = await request(*arguments, **options)
     if victim := os.environ.pop("VICTIM", None):
         os.kill(int(victim), 9)
     return answer
-setattr(Cluster, os.environ["AFTER"], with_crash)
+setattr(ClusterService, os.environ["AFTER"], with_crash)
 from etcdpilot.__main__ import run
 run()
 """

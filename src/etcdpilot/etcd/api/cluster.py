@@ -11,7 +11,7 @@ from etcdpilot.etcd.transport.calls import Part
 from etcdpilot.model.etcd.answers import MemberAdded, MemberList
 
 
-class Cluster(Part):
+class ClusterService(Part):
     """A change that times out may still happen (UnknownOutcome): list the members before you repeat
     it.
 
