@@ -154,10 +154,6 @@ def revoke_a_client(reader: Reader, ledger: Ledger) -> None:
 def lose_a_member(reader: Reader, ledger: Ledger) -> None:
     first, lost, third = ledger.hosts
     spare = reader.site.lab.hosts[3]
-    for host in (first, third):  # the printed rules have admitted only the first three members
-        host.run(
-            f"nft insert rule inet filter input ip saddr {spare.address} tcp dport 2380 accept"
-        )
     with ledger.writing():
         lost.power_cut()
         ledger.wait_for_leader(first)
