@@ -330,24 +330,18 @@ class K3s(Embedded):
         Each line does nothing on a host without that mount, because the hosts may differ.
         """
         data, disk = f"{self.database}/etcd", f"{self.database}/etcd-disk"
-        member = f"{disk}/member"
-        bind = "mount --bind {} {} && umount {}"
+        old, restored = f"{disk}/member", (f"{data}/member", f"{data}/name")
+        prepare = Command.shell("mountpoint {} && mkdir -p {}", data, disk)
         before = Remedy(
             f"If {data} is a mount point there, the reset cannot rename it. Move the mount aside:",
-            Command.shell("mountpoint {} && mkdir -p {} &&", data, disk).plus(
-                bind, data, disk, data
-            ),
+            prepare.then(moving_mount(data, disk)),
         )
-        restored = (f"{data}/member", f"{data}/name")
-        filling = Command.shell("mountpoint {} && mv {} {} &&", disk, restored, disk).doing(
-            Act.SET_ASIDE
-        )
+        rename = setting_aside(old)
+        fill = Command.shell("mountpoint {} && mv {} {}", disk, restored, disk).doing(Act.SET_ASIDE)
         after = Remedy(
-            Command.shell("test ! -e {} || {}", member, setting_aside(member).words).doing(
-                Act.SET_ASIDE
-            ),
+            Command.shell("test ! -e {} || {}", old, rename.words).doing(Act.SET_ASIDE),
             Command.shell("rm -f {}/tombstone {}/config", disk, disk),
-            filling.plus(bind, disk, data, disk),
+            fill.then(moving_mount(disk, data)),
         )
         return before, after
 
@@ -567,6 +561,11 @@ class K0s(Embedded):
             of_archive if snapshot == SNAPSHOT else "",
             rejoin if has_others else None,
         )
+
+
+def moving_mount(source: str, target: str) -> Command:
+    """`mount --move` is refused below a shared mount, as systemd makes them all."""
+    return Command.shell("mount --bind {} {} && umount {}", source, target, source)
 
 
 def node_of(member: Word) -> Word:

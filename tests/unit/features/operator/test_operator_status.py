@@ -95,6 +95,7 @@ def test_an_advised_restore_is_a_new_request_for_kubectl():
     request = words[-1].removeprefix("etcdpilot.invalid/request=")
     assert words[:2] == ["kubectl", "annotate"] and request.rpartition("# ")[2].isdigit()
     assert read_request(request).text == "restore latest --lost etcd-1"
+    assert "--field-manager=etcdpilot" in words  # or Flux would remove it
 
 
 class OneLease:
