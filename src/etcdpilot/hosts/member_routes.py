@@ -7,6 +7,8 @@ cluster that is reached directly costs no login, and a host that is off no furth
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.libs.prompts"]
+
 import asyncio
 import math
 import re
@@ -27,6 +29,7 @@ from etcdpilot.etcd.transport import dialer
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.connection import route_hints
+from etcdpilot.libs.prompts import after_questions
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.member_refs import earlier
@@ -289,7 +292,7 @@ class MemberRoutes:
         news = [each for each in self._needed.values() if each not in self._announced]
         self._announced.update(news)
         for line in describe_tunnels(list(dict.fromkeys(news))):
-            route_listener.get()(line)
+            after_questions(partial(route_listener.get(), line))
 
     def _begin[Value](self, work: Awaitable[Value]) -> asyncio.Future[Value]:
         task = asyncio.ensure_future(work)

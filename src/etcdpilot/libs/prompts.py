@@ -53,6 +53,15 @@ def begin_shared_question[Answer](ask: Callable[[], Answer]) -> Future[Answer]:
     return answer
 
 
+def after_questions(show: Callable[[], object]) -> None:
+    """Show something now, or once the open shared question is answered, which it would hide."""
+    for question in tuple(ANSWERED_AT):
+        if not question.done():
+            question.add_done_callback(lambda _: after_questions(show))
+            return
+    show()
+
+
 @asynccontextmanager
 async def timeout_after_questions(seconds: float | None) -> AsyncIterator[Callable[[], None]]:
     """Work as `asyncio.timeout`, but start the time again after a shared question.

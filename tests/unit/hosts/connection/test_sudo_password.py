@@ -138,3 +138,12 @@ async def test_a_deadline_waits_for_the_answer_to_a_question(monkeypatch):
             typed.set()
             await asyncio.sleep(600)
     assert typed.is_set() and question.result()
+
+
+def test_a_note_does_not_hide_the_open_question():
+    typed, shown = threading.Event(), threading.Event()
+    prompts.begin_shared_question(typed.wait)
+    prompts.after_questions(shown.set)
+    assert not shown.is_set()
+    typed.set()
+    assert shown.wait(30)
