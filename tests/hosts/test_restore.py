@@ -10,8 +10,10 @@ from lab.hosts import Lab
 from lab.hosts.installations.own_cluster import Site, pid
 from lab.support.etcd_versions import all_versions, every_line
 from lab.support.extent import FULL, LONG
+from lab.support.local.dashboard_server import PATIENCE
 from lab.support.waits import until
 from tests.hosts.content import KEYS, content
+from tests.hosts.dashboard import dashboard_on
 from tests.support.way_back import printed_way_back
 
 CLASSIC = [each.version for each in all_versions() if each.version in ("3.4.23", "3.5.30")]
@@ -101,6 +103,18 @@ def test_a_cluster_is_restored_on_its_own_hosts_however_often_the_controller_die
     if not FULL:
         site.lab.hosts[1].reboot()
         until(site.healthy, 30)
+    undo_in_the_dashboard(site)
+    assert site.ctl("get", "kept", "--print-value-only") == "after the backup\n"
+
+
+def undo_in_the_dashboard(site: Site) -> None:
+    with dashboard_on(site) as server:
+        events = until(lambda: server.document("/c/prod/undo-events.json"), PATIENCE)
+        assert events["not_searched"] == []
+        for place in ("", "members", "member?name=etcd-0", "backups", "certificates"):
+            assert server.ask("GET", f"/c/prod/{place}")[0] == 200, place
+        run = server.approve(do="undo", backup=events["events"][-1]["name"], name="prod")
+        assert server.ended(run)["error"] is None
 
 
 @pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")

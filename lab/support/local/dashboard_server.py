@@ -22,22 +22,31 @@ from lab.support.waits import until
 PATIENCE = 60.0
 # Chromium looks up hosts of its makers at each start, even without background networking.
 ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"
+OVERFLOWING = """[document.documentElement, ...document.querySelectorAll(".table, .charts")]
+    .filter((each) => each.scrollWidth > each.clientWidth).map((each) => each.className)"""
+TOPS = """[...document.querySelectorAll("main [data-part]")]
+    .map((each) => [each.dataset.part, each.getBoundingClientRect().top])"""
 
 
 class Server:
     """An `etcdpilot dashboard` process, and the cookie of a login."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, cluster: Cluster, *options: str) -> None:
+        self.cluster, self.options = cluster, options
         with socket.socket() as free:
             free.bind(("127.0.0.1", 0))
             self.port = free.getsockname()[1]
-        self.cookie = ""
+        self.cookie, self.name = "", "dev"
         self.process: subprocess.Popen[str] | None = None
 
     def start(self) -> None:
         self.process = self.cluster.begin(
-            "dashboard", "--port", str(self.port), "--allow-changes", PYTHONUNBUFFERED="1"
+            "dashboard",
+            "--port",
+            str(self.port),
+            "--allow-changes",
+            *self.options,
+            PYTHONUNBUFFERED="1",
         )
         assert self.process.stdout is not None
         for line in self.process.stdout:
@@ -75,15 +84,17 @@ class Server:
         return json.loads(self.ask("GET", path)[2])
 
     def states(self) -> dict[str, str]:
-        rows = self.document("/c/dev/members.json") or ()
+        rows = self.document(f"/c/{self.name}/members.json") or ()
         return {row["name"]: row["state"] for row in rows}
 
     def approve(self, **action: str) -> str:
         """Make a plan, approve it, and return the page of the run."""
-        path = f"/c/dev/plan.json?{urlencode(action)}"
+        path = f"/c/{self.name}/plan.json?{urlencode(action)}"
         plan = until(lambda: (found := self.document(path))["ready"] and found, PATIENCE)
         assert plan["error"] is None and plan["plan"]["steps"], plan
-        status, headers, _ = self.ask("POST", "/c/dev/plan", {**action, "approve": plan["approve"]})
+        status, headers, _ = self.ask(
+            "POST", f"/c/{self.name}/plan", {**action, "approve": plan["approve"]}
+        )
         assert status == 303 and "/plans/" in headers["location"], headers
         return headers["location"]
 
@@ -118,6 +129,16 @@ def chromium_at(server: Server) -> Iterator[Any]:
         started.close()
         own = f"http://127.0.0.1:{server.port}/"
         assert [each for each in problems if not each.startswith(own)] == []
+
+
+def expect_no_overflow(page: Any) -> dict[str, float]:
+    """Check the width of a phone, and return where each part of the page begins there."""
+    page.set_viewport_size({"width": 390, "height": 844})
+    try:
+        assert page.evaluate(OVERFLOWING) == []
+        return dict(page.evaluate(TOPS))
+    finally:
+        page.set_viewport_size({"width": 1440, "height": 900})
 
 
 def expect(found: Any) -> Any:

@@ -1,12 +1,13 @@
 """The keys that `kv undo` or `kv import` has replaced, in a file that outlasts etcd's compaction.
 
 The file is JSON. With `backup.encrypt-to`, it is compressed and encrypted like a backup. A key
-without `value` did not exist.
+without `value` did not exist. The dashboard adds `successor`, the `fingerprint` of what it writes.
 
     {"etcdpilot": "replaced keys", "version": 1,
      "keys": [{"key": "L2E=", "value": "MQ==", "lease": 0}, {"key": "L2I="}]}
 """
 
+import hashlib
 import json
 import tempfile
 from base64 import b64decode, b64encode
@@ -31,6 +32,11 @@ ENCRYPTED = b"age-encryption.org/"
 ReplacedKeys = Mapping[bytes, KeyValue | None]
 
 
+def fingerprint(stored: KeyValue | None) -> str:
+    """Return a word that is the same for the same value."""
+    return "deleted" if stored is None else hashlib.sha256(stored.value).hexdigest()
+
+
 class ReplacedKeysWriter:
     """Collects replaced keys in a file without a name, so that they need not fit in memory."""
 
@@ -40,12 +46,14 @@ class ReplacedKeysWriter:
         self.has_values = False  # a key that exists is among them
         self._write(b'{"etcdpilot": "%s", "version": %d, "keys": [' % (FORMAT.encode(), VERSION))
 
-    def add(self, key: bytes, stored: KeyValue | None) -> None:
+    def add(self, key: bytes, stored: KeyValue | None, successor: str = "") -> None:
         """Add a key with its present value, or None if it does not exist."""
         row = b'{"key": "%s"' % b64encode(key)
         if stored is not None:
             self.has_values = True
             row += b', "value": "%s", "lease": %d' % (b64encode(stored.value), stored.lease)
+        if successor:
+            row += b', "successor": "%s"' % successor.encode()
         self._write(self._separator + row + b"}")
         self._separator = b", "
 
@@ -88,6 +96,11 @@ def collecting_replaced() -> Iterator[ReplacedKeysWriter]:
 
 
 def read_replaced(path: Path, keyring: Keyring) -> ReplacedKeys:
+    """Return the saved keys of `read_with_successors`."""
+    return read_with_successors(path, keyring)[0]
+
+
+def read_with_successors(path: Path, keyring: Keyring) -> tuple[ReplacedKeys, Mapping[bytes, str]]:
     """Raise SpecError if the file cannot be read or decrypted, or is not whole."""
     content = read_bytes(path, REPLACED_KEYS)
     if content.startswith(ENCRYPTED):
@@ -96,7 +109,9 @@ def read_replaced(path: Path, keyring: Keyring) -> ReplacedKeys:
         document = json.loads(content)
         if (document["etcdpilot"], document["version"]) != (FORMAT, VERSION):
             raise ValueError(f"this etcdpilot reads only version {VERSION} of that format")
-        return dict(map(parse_row, document["keys"]))
+        rows = document["keys"]
+        successors = {b64decode(x["key"]): x["successor"] for x in rows if "successor" in x}
+        return dict(map(parse_row, rows)), successors
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         why = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise SpecError(f"{path} is not a file of replaced keys.", why=why) from None

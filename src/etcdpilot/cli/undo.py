@@ -21,7 +21,7 @@ from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK, WOULD_LOSE_WRITES
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
     from etcdpilot.console.recovery.undo_events import History
@@ -68,6 +68,7 @@ def undo(
     undone too. NAME is that of an event, or the path of a kept copy. Without it, the last event is
     undone. Selects the cluster as `repair` does.
     """
+    from etcdpilot.console.recovery.undo_choice import copy_to_go_back_to, event_named
     from etcdpilot.console.recovery.undo_events import history_document, history_of, history_text
 
     if wal_dir and not data_dir:
@@ -85,8 +86,8 @@ def undo(
 
     copy = name or ""
     if "/" not in copy:
-        event = event_named(name, history) if name else last_event(history)
-        copy = copy_to_go_back_to(event, history)
+        event = event_named(name, history, undo_with) if name else last_event(history)
+        copy = copy_to_go_back_to(event, history, undo_with, tell)
         if call.yes and not (name or dry_run):
             what = "--yes needs the name of the event, because a later one may have followed."
             remedy = Remedy("To undo this one:", undo_with(event.name, "--yes"))
@@ -112,6 +113,12 @@ def undo(
         raise
 
 
+def tell(note: str) -> None:
+    """Print a note. A warning begins with an exclamation mark."""
+    mark = "! " if note.startswith("! ") else ""
+    say(wrapped(mark, clean(note.removeprefix(mark))))
+
+
 def compare_with_others(
     copy: str, event: UndoEvent, call: invocation.Invocation, tools_image: str
 ) -> None:
@@ -121,17 +128,17 @@ def compare_with_others(
     """
     from etcdpilot.console.recovery.backup_stores import Finder
     from etcdpilot.console.recovery.compared_copies import compared_copy
+    from etcdpilot.console.recovery.undo_choice import rivals_of
     from etcdpilot.files.scratch import scratch_folder
 
-    names = [x.name for x in event.copies if x.kept.member and not x.problem and x.revision != 1]
-    others = [name for name in names if name != copy]
-    if copy not in names or not others:
+    others = rivals_of(copy, event)
+    if not others:
         return
     ctx = click.get_current_context()
     folder = ctx.with_resource(scratch_folder())
     finder = Finder(call.file, call.state, None, call.external, tools_image=tools_image)
     naming = (lambda name: undo_with(name, "--yes")) if call.yes else undo_with
-    ctx.meta[OPENED_COPY] = asyncio.run(compared_copy(finder, copy, others, folder, naming))
+    ctx.meta[OPENED_COPY] = asyncio.run(compared_copy(finder, copy, others, folder, naming, tell))
 
 
 def going_back_to(copy: str, history: History, meant: str | None, *, is_agreed: bool) -> list[str]:
@@ -156,23 +163,13 @@ def undo_with(*words: str) -> Command:
     return Command(words=tuple(line), selects=False)
 
 
-def event_named(name: str, history: History) -> UndoEvent:
-    """Return the event with this name. Raise SpecError if there is none."""
-    for event in history.events:
-        if event.is_named(name):
-            return event
-    raise SpecError(
-        f"There is no event {clean(name)}.",
-        why=unsearched_text(history),
-        remedy=Remedy("To see all events:", undo_with("--list")),
-    )
-
-
 def last_event(history: History) -> UndoEvent:
     """Return the event that `undo` means without a name. After an interruption, that is the same.
 
     Raise Refused if there is none, or if a restore was interrupted before it replaced any data.
     """
+    from etcdpilot.console.recovery.undo_choice import unsearched_text
+
     events, source = history.events, history.interrupted
     if source and (undone := next((x for x in events if x.has_copy(source)), None)):
         return undone
@@ -185,62 +182,3 @@ def last_event(history: History) -> UndoEvent:
         what = "Nothing to undo: no restore or repair has kept data of this cluster."
         raise Refused(what, why=unsearched_text(history), remedy=remedy, code=NO_WAY_BACK)
     return events[0]
-
-
-def copy_to_go_back_to(event: UndoEvent, history: History) -> str:
-    """Show the event, and name the copy with its data. Raise Refused if there is no way back."""
-    from etcdpilot.console.recovery.undo_events import age_of, summary_of
-    from etcdpilot.model.reports.undo_events import EventKind
-
-    heading = f"{event.name}, {age_of(event)} ago: {summary_of(event)}."
-    if event.kind is not EventKind.REPLACED:
-        raise nothing_replaced(heading, event, history)
-    say(wrapped("", clean(heading)))
-    source = event.source
-    if source is None:
-        copies = [f"{x.name}: {x.problem or f'revision {x.revision}'}" for x in event.copies]
-        choices = [undo_with(x.name) for x in event.copies if not x.problem]
-        raise Refused(
-            f"No copy with all writes of that data was found. The best was {event.missing}.",
-            why="\n".join([*copies, unsearched_text(history)]).strip(),
-            remedy=Remedy("To go back with fewer writes:" if choices else None, *choices[:1]),
-            code=NO_WAY_BACK,
-        )
-    if event.missing:
-        other = source.kept.member or source.name
-        say(wrapped("! ", clean(f"{event.missing} was not found. {other} has the same writes.")))
-    for copy in event.copies:
-        if copy.problem and not event.recorded:
-            say(wrapped("! ", clean(f"{copy.name} may have more writes, but {copy.problem}.")))
-    for later in history.events:
-        if not later.is_open and any(event.has_copy(x.successor or "") for x in later.recorded):
-            again = f"The cluster has gone back to this data before, {age_of(later)} ago."
-            say(wrapped("! ", again))
-            break
-    return source.name
-
-
-def nothing_replaced(heading: str, event: UndoEvent, history: History) -> Refused:
-    """Say what a rejoin or a correction has kept, and where. Neither is undone."""
-    from etcdpilot.model.reports.undo_events import EventKind
-
-    kept = [f"    {copy.kept.member}: {copy.kept.path}" for copy in event.copies]
-    why = "The cluster kept its data, so there is nothing to go back to. The old files are here:"
-    compare = None
-    if event.kind is EventKind.CORRECTED:
-        why = "No data was replaced. To take the correction back, copy these old files into place:"
-    elif event.source and (event.source.revision or 1) > 1:
-        compare = Remedy(
-            "To compare them with the cluster:", Command("backup diff {}", event.source.name)
-        )
-    others = (each for each in history.events if each.kind is EventKind.REPLACED)
-    earlier = None
-    if last := next(others, None):
-        earlier = Remedy(f"To undo the last {last.command}:", undo_with(last.name))
-    remedy = Remedy(compare, earlier)
-    return Refused(heading, why="\n".join([why, *kept]), remedy=remedy, code=NO_WAY_BACK)
-
-
-def unsearched_text(history: History) -> str:
-    """Name the places that could not be searched for kept copies."""
-    return "\n".join(f"Not searched: {x}. {why}" for x, why in history.kept.unexamined.items())

@@ -278,32 +278,6 @@ def test_deleted_keys_come_back_from_a_time_that_the_dashboard_has_seen(server: 
     assert keys_below(server, "/timed/") == {"/timed/a": "there"}
 
 
-def test_deleted_keys_come_back_from_a_recorded_moment_that_etcd_has_compacted(server: Server):
-    run, recorder = server.cluster.run, server.cluster.begin("backup", "stream")
-
-    def recorded() -> int:
-        return max(
-            (x["last"] for x in run("backup", "list", "-o", "json").document["periods"]), default=0
-        )
-
-    try:
-        until(recorded, PATIENCE)
-        run("kv", "put", "/recorded/a", "there")
-        revision = run("status", "-o", "json", code=None).document["cluster"]["revision"]
-        run("kv", "del", "/recorded/a")
-        until(lambda: recorded() > revision, PATIENCE)
-    finally:
-        recorder.terminate()
-        recorder.communicate(timeout=PATIENCE)
-    run("ctl", "--", "compact", str(revision + 1))
-    query = f"prefix=/recorded/&revision={revision}"
-    offer = undo_offer(server, query)
-    assert "recorded changes" in offer["notes"][0]
-    server.ask("POST", f"/c/dev/undo?{query}", {"approve": offer["approve"]})
-    assert keys_below(server, "/recorded/") == {"/recorded/a": "there"}
-    assert until(lambda: server.document("/c/dev/backups.json")["periods"])
-
-
 @only_long
 def test_a_member_is_added_and_removed_through_plans(server: Server):
     assert server.ended(server.approve(do="add", member="etcd-3"))["error"] is None
@@ -413,26 +387,6 @@ def test_deleted_keys_come_back_from_a_backup_of_the_command_line(server: Server
     assert keys_below(server, "/routes/") == {"/routes/a": "to a", "/routes/b": "to b"}
 
 
-def test_the_keyboard_alone_reaches_everything_in_the_order_of_the_page(server: Server, page: Any):
-    page.goto(f"http://127.0.0.1:{server.port}/c/dev/members")
-    expect(page.locator("table.members details")).to_have_count(3)
-    page.locator("details").evaluate_all("all => all.forEach(each => each.open = true)")
-    expect(page.get_by_role("link", name="Replace etcd-0")).to_be_visible()
-    wanted = page.evaluate(
-        "[...document.querySelectorAll('a, summary, button, input:not([type=hidden]), main [tabindex=\"0\"]')].length"
-    )
-    places = []
-    for _ in range(wanted):
-        page.keyboard.press("Tab")
-        places.append(
-            page.evaluate(
-                "[...document.querySelectorAll('a, summary, button, input:not([type=hidden]), main [tabindex=\"0\"]')]"
-                ".indexOf(document.activeElement)"
-            )
-        )
-    assert places == list(range(wanted))
-
-
 @pytest.mark.skipif(not LONG, reason="only in the long form: ETCDPILOT_LONG=1")
 def test_a_newcomer_runs_an_upgrade_to_the_end(server: Server, page: Any):
     present = next(iter(server.cluster.rows().values()))["version"]
@@ -452,41 +406,3 @@ def test_a_newcomer_runs_an_upgrade_to_the_end(server: Server, page: Any):
     page.get_by_role("button", name="Approve and carry out").click()
     expect(page.get_by_role("status").first).to_contain_text("done")
     assert {row["version"] for row in server.cluster.rows().values()} == {newer[-1].version}
-
-
-def test_a_restore_that_was_stopped_is_cancelled_and_no_repair_finishes_it_unasked(server: Server):
-    server.cluster.run("backup", "save")
-    server.cluster.run("kv", "put", "/cancelled", "newest")
-    server.cluster.run_and_kill("after:5", "restore", "latest", "--yes")  # it has stopped all
-    run = until(lambda: server.document("/c/dev/plans.json"))[0]["page"]
-    assert "do=cancel-restore" in server.ask("GET", run)[2]
-
-    server.ask("POST", "/c/dev/repair")
-    until(lambda: server.document("/c/dev/repair.json")["state"] == "waiting", PATIENCE)
-    question = server.ask("GET", "/c/dev/repair")[2]
-    assert "do=cancel-restore" in question and "Type dev to confirm" in question
-    assert "would be lost" in question and "outdated" not in question
-
-    assert server.ended(server.approve(do="cancel-restore"))["error"] is None
-    assert keys_below(server, "/cancelled") == {"/cancelled": "newest"}
-    assert server.document("/c/dev/repair.json")["state"] != "waiting"
-
-
-def test_an_approval_restores_a_backup_only_once(server: Server):
-    """This test comes last, because the cluster gets a new ID."""
-    server.cluster.run("kv", "put", "/restored", "saved")
-    server.cluster.run("backup", "save")
-    server.cluster.run("kv", "put", "/restored", "later")
-    path = "/c/dev/plan.json?do=restore&backup=latest"
-    digest = until(lambda: server.document(path)["approve"], PATIENCE)
-    assert "1 changed" in server.ask("GET", path.replace(".json", ""))[2]
-    form = {"do": "restore", "backup": "latest", "name": "dev", "approve": digest}
-    page = server.ask("POST", "/c/dev/plan", form)[1]["location"]
-    assert "/plans/" in page
-    assert server.ended(page)["error"] is None
-    assert keys_below(server, "/restored") == {"/restored": "saved"}
-    (way,) = until(lambda: server.ended(page)["way_back"], PATIENCE)
-    assert "/restored" in server.cluster.run("backup", "diff", way["copy"]).out
-    server.cluster.run("kv", "put", "/restored", "newest")
-    assert "/plans/" not in server.ask("POST", "/c/dev/plan", form)[1]["location"]
-    assert keys_below(server, "/restored") == {"/restored": "newest"}

@@ -11,17 +11,19 @@ import pytest
 
 from lab.support.extent import only_long
 from lab.support.local.changing import Cluster
-from lab.support.local.dashboard_server import PATIENCE, Server, chromium_at, expect
+from lab.support.local.dashboard_server import (
+    PATIENCE,
+    Server,
+    chromium_at,
+    expect,
+    expect_no_overflow,
+)
 from lab.support.waits import until
 from tests.support.accessibility import shortcomings
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 
 NAMES = [f"etcd-{number}" for number in range(5)]
-OVERFLOWING = """[document.documentElement, ...document.querySelectorAll(".table, .charts")]
-    .filter((each) => each.scrollWidth > each.clientWidth).map((each) => each.className)"""
-TOPS = """[...document.querySelectorAll("main [data-part]")]
-    .map((each) => [each.dataset.part, each.getBoundingClientRect().top])"""
 
 
 @pytest.fixture(scope="module")
@@ -66,16 +68,6 @@ def expect_first_screen(page: Any) -> None:
     assert page.evaluate("scrollY") == 0
 
 
-def expect_no_overflow(page: Any) -> dict[str, float]:
-    """Check the width of a phone, and return where each part of the page begins there."""
-    page.set_viewport_size({"width": 390, "height": 844})
-    try:
-        assert page.evaluate(OVERFLOWING) == []
-        return dict(page.evaluate(TOPS))
-    finally:
-        page.set_viewport_size({"width": 1440, "height": 900})
-
-
 def expect_health(page: Any) -> None:
     """The disk of a busy machine may deserve a warning."""
     expect_overview(page, "dev is healthy", r"Healthy|\d warnings?", {})
@@ -109,6 +101,26 @@ def test_the_charts_of_all_members_show_their_values_to_the_pointer_and_the_keyb
 
     until(shows_a_value, PATIENCE)
     page.keyboard.press("Escape")
+
+
+def test_the_keyboard_alone_reaches_everything_in_the_order_of_the_page(server: Server, page: Any):
+    page.goto(f"http://127.0.0.1:{server.port}/c/dev/members")
+    expect(page.locator("table.members details")).to_have_count(5)
+    page.locator("details").evaluate_all("all => all.forEach(each => each.open = true)")
+    expect(page.get_by_role("link", name="Replace etcd-0")).to_be_visible()
+    wanted = page.evaluate(
+        "[...document.querySelectorAll('a, summary, button, input:not([type=hidden]), main [tabindex=\"0\"]')].length"
+    )
+    places = []
+    for _ in range(wanted):
+        page.keyboard.press("Tab")
+        places.append(
+            page.evaluate(
+                "[...document.querySelectorAll('a, summary, button, input:not([type=hidden]), main [tabindex=\"0\"]')]"
+                ".indexOf(document.activeElement)"
+            )
+        )
+    assert places == list(range(wanted))
 
 
 @only_long

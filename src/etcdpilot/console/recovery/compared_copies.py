@@ -12,9 +12,7 @@ from copy import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, reading
-from etcdpilot.console.advice import say
 from etcdpilot.console.recovery.backup_stores import Finder
-from etcdpilot.console.text import clean, wrapped
 from etcdpilot.libs.salvage.common_records import compare_records
 from etcdpilot.libs.salvage.common_tables import differing_entries
 from etcdpilot.libs.snapshot.bbolt import BoltFile
@@ -26,7 +24,12 @@ from etcdpilot.model.record_conflicts import RecordConflict
 
 
 async def compared_copy(
-    finder: Finder, name: str, others: Sequence[str], folder: Path, naming: Callable[[str], Command]
+    finder: Finder,
+    name: str,
+    others: Sequence[str],
+    folder: Path,
+    naming: Callable[[str], Command],
+    tell: Callable[[str], None],
 ) -> BackupInput | None:
     """Fetch a kept copy into `folder`, and compare it with the `others` until one confirms it.
 
@@ -48,7 +51,7 @@ async def compared_copy(
                 with reading(other):
                     conflict, is_whole = await asyncio.to_thread(compare, chosen, second, folder)
         except EtcdpilotError as error:
-            say(wrapped("! ", clean(f"{other} was not compared. {error.summary}")))
+            tell(f"! {other} was not compared. {error.summary}")
             continue
         if conflict is not None:
             conflicts.append(conflict)

@@ -66,22 +66,26 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
 
     def ask(context: ClusterContext, plan: Plan) -> None:
         """Get the consent to a plan that restores, or raise Refused."""
-        name = context.wanted.name
-        sources = (each.step.source for each in plan.steps if isinstance(each.step, PrepareData))
-        source = label_of(next(sources, "the snapshot"))
+        name, question = context.wanted.name, restore_question(context, plan)
         if not context.wanted.abilities.is_confirmed_by_name:
             if not yes and meant != name:
-                confirm(f"Restore {name} from {source}?")
+                confirm(question)
             return
         refused = f"{name} was not restored."
         why = f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name."
-        question = (
-            f"This restores {source} into {cluster_and_place(context)}. "
-            "Members that run there are stopped."
-        )
         confirm_name(context, meant, question=question, refused=refused, why=why)
 
     return ask
+
+
+def restore_question(context: ClusterContext, plan: Plan) -> str:
+    """Word the question before a restore, for a terminal or a page."""
+    sources = (each.step.source for each in plan.steps if isinstance(each.step, PrepareData))
+    source = label_of(next(sources, "the snapshot"))
+    if not context.wanted.abilities.is_confirmed_by_name:
+        return f"Restore {context.wanted.name} from {source}?"
+    place = cluster_and_place(context)
+    return f"This restores {source} into {place}. Members that run there are stopped."
 
 
 def backup_text(name: str, manifest: Manifest, now: datetime) -> str:

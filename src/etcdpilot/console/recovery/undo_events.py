@@ -58,17 +58,17 @@ def history_of(
     cluster = call.choose_cluster()
     if not cluster.owns_configuration:
         return history_without_file(cluster, kept)
-    return history_with_file(cluster, kept)
+    return asyncio.run(history_with_file(cluster, kept))
 
 
-def history_with_file(cluster: Cluster, kept: Inventory) -> History:
+async def history_with_file(cluster: Cluster, kept: Inventory) -> History:
     """Read the state directory of a cluster file."""
     state = state_of(cluster.wanted, cluster.state)
     identity = state.identity()
     records, copies = recorded_in([state]), kept.newest_first()
     events = events_of(*records, copies, identity.cluster_id if identity else "")
     has_rejoins = any(each.kind is EventKind.REJOINED for each in events)
-    if has_rejoins and (answered := asyncio.run(present_id(cluster))):
+    if has_rejoins and (answered := await present_id(cluster)):
         events = events_of(*records, copies, answered)  # another machine may have restored it
     begun = unfinished(state)
     return History(events, kept, cluster.wanted.name, begun.source.name if begun else None)
@@ -175,14 +175,16 @@ def age_of(event: UndoEvent) -> str:
     return briefly(datetime.now(UTC) - event.time)
 
 
+def revision_text(event: UndoEvent) -> str:
+    """Give the revision of the kept data, or say that there is no way back to it."""
+    if event.kind is EventKind.REPLACED and event.source is None:
+        return "incomplete" if event.copies else "gone"
+    return str(event.revision or "")
+
+
 def history_text(history: History) -> str:
     """List the events, the newest last, and the places that could not be searched."""
-    rows = []
-    for event in reversed(history.events):
-        revision = str(event.revision or "")
-        if event.kind is EventKind.REPLACED and event.source is None:
-            revision = "incomplete" if event.copies else "gone"
-        rows.append((event.name, age_of(event), revision, summary_of(event)))
+    rows = [(x.name, age_of(x), revision_text(x), summary_of(x)) for x in reversed(history.events)]
     lines = [columns(("name", "age", "revision", "event"), rows) if rows else "Nothing to undo."]
     unexamined = history.kept.unexamined.items()
     lines += (clean(f"! Not searched for kept copies: {x}. {why}") for x, why in unexamined)

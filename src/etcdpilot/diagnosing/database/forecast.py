@@ -31,7 +31,7 @@ class Forecast(Struct, frozen=True):
         """`grew 1.0 MiB an hour for 3 hours`."""
         period = f"for {roughly(timedelta(seconds=self.period))}"
         if self.growth <= 0:
-            return f"did not grow {period}"
+            return f"did not grow steadily {period}"
         return f"grew {size(self.growth * HOUR_SECONDS)} an hour {period}"
 
     @property

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from copy import replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
@@ -11,21 +11,20 @@ from urllib.parse import urlencode
 from msgspec import Struct
 from msgspec.structs import asdict, fields
 
+from etcdpilot.features.dashboard.ways_back import undoing
 from etcdpilot.model.advice import Advice, Command, Remedy, is_option
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.reports.way_back import can_be_cancelled
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.change.interface import Goal
 from etcdpilot.workflows.commands.table import open_change
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.runs import RecordedRun
+    from etcdpilot.model.state.restore_record import Restore
     from etcdpilot.workflows.change.interface import Change
     from etcdpilot.workflows.context.cluster import Cluster
 
@@ -40,7 +39,7 @@ class DashboardAction(Struct, frozen=True):
     host: str = ""
     version: str = ""
     directory: str = ""  # that contains etcd, for clusters on this machine
-    backup: str = ""
+    backup: str = ""  # for undo, the name of the event
     phase: str = ""  # of a rotation: trusted, issued, done
 
     @property
@@ -55,7 +54,12 @@ class DashboardAction(Struct, frozen=True):
     @property
     def is_dangerous(self) -> bool:
         """Whether data leaves the cluster."""
-        return self.do in ("restore", "remove", "replace")
+        return self.restores or self.do in ("remove", "replace")
+
+    @property
+    def restores(self) -> bool:
+        """Whether it replaces all data, so that the user types the name of the cluster."""
+        return self.do in ("restore", "undo")
 
     @property
     def has_sequel(self) -> bool:
@@ -98,6 +102,8 @@ class DashboardAction(Struct, frozen=True):
                 return Command("pki rotate-ca --until {}", self.phase)
             case "restore":
                 return Command("restore {}", [self.backup] if self.backup else [])
+            case "undo":
+                return Command("undo {}", self.backup)
             case _:
                 return Command.recorded(WITHOUT_FIELDS.get(self.do, "apply"))
 
@@ -115,6 +121,7 @@ TITLES = {
     "defrag": ("Defragment", "member"),
     "upgrade": ("Upgrade to", "version"),
     "restore": ("Restore", "backup"),
+    "undo": ("Undo", "backup"),
     "cancel-restore": ("Cancel the restore, and start the old members", ""),
     "renew": ("Renew the certificates", ""),
     "rotate-ca": ("Rotate the CAs, up to and including phase", "phase"),
@@ -132,6 +139,8 @@ def read_action(given: Mapping[str, object]) -> DashboardAction:
     assert found.title
     if found.do in ("add", "remove", "replace") and not found.member:
         raise SpecError("The name of the member is missing.")
+    if found.do == "undo" and not found.backup:
+        raise SpecError("The name of the event is missing.")
     return found
 
 
@@ -166,18 +175,14 @@ def suggested_actions(remedy: Advice) -> list[DashboardAction]:
     return [each for each in dict.fromkeys(found) if each in (found[0], CANCEL_RESTORE)]
 
 
-def ways_on(run: RecordedRun, state: StateFolder) -> Iterator[tuple[str, DashboardAction]]:
-    """Yield what can follow a run that did not succeed, each with the words of its button.
+def ways_on(
+    action: DashboardAction | None, restore: Restore | None
+) -> Iterator[tuple[str, DashboardAction]]:
+    """Yield the action that continues a change, and the cancellation of its open restore.
 
-    A restore can be continued or cancelled only while it is open.
-    """
-    action = continuation(run)
-    if Command.recorded(run.command).verb in RESTORES:
-        restore = unfinished(state)
-        if restore is None:
-            return
-        if can_be_cancelled(restore) and action != CANCEL_RESTORE:
-            yield "Cancel the restore: show the plan", CANCEL_RESTORE
+    Each comes with the words of its button."""
+    if restore is not None and can_be_cancelled(restore) and action != CANCEL_RESTORE:
+        yield "Cancel the restore: show the plan", CANCEL_RESTORE
     if action is not None:
         yield "Continue: show the plan", action
 
@@ -222,7 +227,11 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
     chosen = cluster.choose()
     if action.do == "remove" and chosen.owns_configuration:
         require_removable(action, chosen)
-    async with open_change(action.command, chosen) as change:
+    if action.do == "undo":
+        opening: AbstractAsyncContextManager[Change] = undoing(action.backup, chosen)
+    else:
+        opening = open_change(action.command, chosen)
+    async with opening as change:
         yield as_one_plan(change, action)
 
 

@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.keys.undo import KeyUndo
 
 LOOK_SECONDS, IDLE_SECONDS = 0.5, 5.0  # between two looks, with and without an open page
 LONGEST_LOOK = 10.0
@@ -96,7 +95,6 @@ class WatchedCluster:
     context: ClusterContext | None = None  # while the cluster is open
     root: Path | None = None  # the state directory
     repair: StartedRepair | None = None  # the last one that a page has started
-    undos: dict[str, KeyUndo] = field(default_factory=dict)  # the last ones, by their approval
     _told: object = None
     _diagnosed: tuple[object, float] | None = None  # the members then, and when
     _transitions: int = 0  # how often the members have changed, or could not be checked

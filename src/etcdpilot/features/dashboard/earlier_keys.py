@@ -6,34 +6,40 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
+from copy import replace
 from datetime import UTC, datetime
 from enum import Enum
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
+from etcdpilot.backups.replaced_keys import (
+    FOLDER,
+    collecting_replaced,
+    fingerprint,
+    read_with_successors,
+)
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.console.recovery.backup_stores import opened_snapshot
-from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.periods import time_of
-from etcdpilot.features.dashboard.pieces import local
+from etcdpilot.features.dashboard.pieces import local, some_keys
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import time_text
+from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from etcdpilot.workflows.keys.undo import plan_taking_back, plan_undo
+from etcdpilot.workflows.keys.undo import plan_undo
 
 if TYPE_CHECKING:
+    from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.plain_snapshot import BackupInput
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.key_value import KeyValue
-    from etcdpilot.workflows.keys.undo import KeyUndo, UndoPlan
-
-MOST_UNDOS = 5
+    from etcdpilot.workflows.keys.undo import UndoPlan
 
 
 class KeyScope(Enum):
@@ -63,7 +69,7 @@ class ChosenKeys(Struct, frozen=True):
 
 
 class UndoWish(Struct, frozen=True):
-    """One of `backup`, `revision` and `at` says when. Or `change` names an undo to take back."""
+    """One of `backup`, `revision` and `at` says when. Or `change` names a file of replaced keys."""
 
     prefix: bytes
     backup: str = ""
@@ -98,7 +104,7 @@ class UndoOffer(Struct, frozen=True):
 
 async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
     if wish.change:
-        return await offer_to_take_back(wish.change, cluster, client)
+        return await offer_to_take_back(wish, cluster, client)
     if wish.backup:
         earlier = await keys_of_backup(wish, cluster)
     elif wish.revision:
@@ -123,29 +129,46 @@ async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient)
     )
 
 
-async def offer_to_take_back(change: str, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
+async def offer_to_take_back(
+    wish: UndoWish, cluster: WatchedCluster, client: CoreClient
+) -> UndoOffer:
     """Offer to take back the writes of one undo, and none of another client."""
-    work = cluster.undos.get(change)
-    if work is None:
-        raise SpecError(
-            "The dashboard no longer knows this change.",
-            why=f"It remembers the last {MOST_UNDOS}, until it stops.",
-            remedy="Go back to a time before it, and check the list for the keys of other clients.",
-        )
-    plan, of_others = await plan_taking_back(client, work)
+    path = cluster.connected().state.root / FOLDER / Path(wish.change).name
+    saved, successors = await asyncio.to_thread(read_with_successors, path, keyring_for(cluster))
+    earlier = one_by_one([kv for _, kv in sorted(saved.items()) if kv is not None])
+    plan = await plan_undo(
+        client,
+        wish.prefix,
+        earlier,
+        only_missing=False,
+        drop_leases=False,
+        include_leased=True,
+        only_keys=saved,
+    )
+    own, of_others = [], []
+    for each in plan.reversals:
+        if fingerprint(each.now) == successors.get(each.key):
+            own.append(each)
+        else:
+            of_others.append(each.key)
     notes = ["Only the keys that you have changed."]
     if of_others:
-        names = listed(tuple(map(printable, of_others[:20])))
-        more = f", and {len(of_others) - 20:,} more" if len(of_others) > 20 else ""
-        notes.append(f"Left alone, because others have changed them since: {names}{more}.")
-    return UndoOffer(plan, tuple(notes), None)
+        notes.append(f"Left alone, because others have changed them since: {some_keys(of_others)}.")
+    return UndoOffer(replace(plan, reversals=tuple(own)), tuple(notes), None)
 
 
-def remember_undo(change: str, work: KeyUndo, cluster: WatchedCluster) -> None:
-    """Keep what an undo has replaced, so that it can be taken back."""
-    cluster.undos[change] = work
-    for oldest in list(cluster.undos)[:-MOST_UNDOS]:
-        del cluster.undos[oldest]
+def save_replaced(plan: UndoPlan, cluster: WatchedCluster) -> Path:
+    """Save the keys that a plan replaces, in the file that `kv undo` writes too."""
+    with collecting_replaced() as replaced:
+        for each in plan.reversals:
+            replaced.add(each.key, each.now, fingerprint(each.earlier))
+        root = cluster.connected().state.root
+        return replaced.save(root, keyring_for(cluster), datetime.now(UTC))
+
+
+def keyring_for(cluster: WatchedCluster) -> Keyring:
+    context = cluster.connected()
+    return keyring_of(context.wanted, context.state.root)
 
 
 async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys:
@@ -163,6 +186,9 @@ async def keys_at_revision(
     """From etcd, or from the recorded changes if it has compacted this revision."""
     from etcdpilot.backups.stream.moments import NotRecorded
 
+    present = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
+    if revision > present:
+        raise SpecError(f"There is no revision {revision:,} yet: the cluster is at {present:,}.")
     try:
         await client.kv.range(b"\0", revision=revision, count_only=True)
     except Compacted:

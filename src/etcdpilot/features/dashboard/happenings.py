@@ -17,6 +17,7 @@ from etcdpilot.features.dashboard.pieces import card, local, sign
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.runs import OutlinedStep, RecordedRun
+from etcdpilot.model.reports.kept_copies import is_kept_name, short_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import time_text
 
@@ -97,6 +98,12 @@ def run_happening(run: RecordedRun, cluster: WatchedCluster) -> Happening:
         what = DEEDS[command.verb].format(arguments, listed(names) if names else "the cluster")
         if command.verb == "upgrade" and is_downgrade(steps, arguments):
             what = f"Downgraded to {arguments}"
+        elif command.arguments == ("--cancel",):
+            what = "Cancelled a restore"
+        elif command.verb == "restore" and is_kept_name(run.source):
+            what = f"Undid a change: went back to the kept copy {short_name(run.source)}"
+        elif command.verb == "restore" and run.source:
+            what = f"Restored {run.source}"
     page = address(cluster, f"plans/{run.id}")
     return Happening(run.began.timestamp(), "plan", what, kind == "bad", page, names)
 

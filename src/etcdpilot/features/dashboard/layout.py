@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+import time
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -17,11 +18,13 @@ from etcdpilot.features.dashboard.pieces import (
     SIGNS,
     command_box,
     label,
+    local,
     menu_link,
     post_form,
     sign,
+    when,
 )
-from etcdpilot.features.dashboard.questions import KEPT_SECONDS
+from etcdpilot.features.dashboard.questions import KEPT_SECONDS, ReadTime
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 
 if TYPE_CHECKING:
@@ -31,6 +34,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.advice import Command
 
 
+FRESH_SECONDS = 10.0  # for which an answer is not called out of date
 # Address and title of the pages of a cluster, in the order of the menu.
 MENU = (
     ("", "Overview"),
@@ -51,6 +55,7 @@ TABS = {
     "key": "keys",
     "undo": "keys",
     "backup": "backups",
+    "undo-events": "backups",
 }
 
 
@@ -59,18 +64,21 @@ class NoSuchPage(SpecError):
 
 
 class Visit(Struct, frozen=True):
-    """A request for a page of a cluster. `is_update`: it comes from the page, not from a person."""
+    """A request for a page of a cluster. `is_update`: it comes from the page, not from a person.
+
+    `reads` collects when each kept answer on the page was read."""
 
     cluster: WatchedCluster
     query: bytes = b""
     changes: bool = False  # are allowed
     is_update: bool = False
+    reads: list[ReadTime] = field(default_factory=list)
 
     def raw(self, name: str) -> bytes:
         """A field of the address as bytes: keys need not be text."""
         for part in self.query.split(b"&"):
-            field, _, value = part.partition(b"=")
-            if field == name.encode():
+            given, _, value = part.partition(b"=")
+            if given == name.encode():
                 return unquote_to_bytes(value.replace(b"+", b" "))
         return b""
 
@@ -82,20 +90,38 @@ class Visit(Struct, frozen=True):
         raw = self.raw(name).strip()
         return int(raw) if raw.isdigit() and len(raw) < 19 else 0
 
+    async def ask[Answer](
+        self,
+        what: Hashable,
+        find_out: Callable[[], Awaitable[Answer]],
+        kept: float = KEPT_SECONDS,
+        revision: int | None = None,
+    ) -> Answer | EtcdpilotError | None:
+        """None while there is no answer. The page shows the age of the answer."""
+        answer, read = await self.cluster.questions.ask(
+            what, find_out, is_update=self.is_update, kept=kept, revision=revision
+        )
+        if answer is not None:
+            self.reads.append(read)
+        return answer
+
     async def ask_etcd[Answer](
         self,
         what: Hashable,
         find_out: Callable[[CoreClient], Awaitable[Answer]],
         kept: float = KEPT_SECONDS,
     ) -> Answer | EtcdpilotError | None:
-        """None while there is no answer."""
+        """As `ask`, for an answer that depends on the keys."""
 
         async def connected() -> Answer:
             return await find_out(self.cluster.connected().connection.client())
 
-        return await self.cluster.questions.ask(
-            what, connected, is_update=self.is_update, kept=kept
-        )
+        return await self.ask(what, connected, kept, present_revision(self.cluster))
+
+
+def present_revision(cluster: WatchedCluster) -> int:
+    """Return the revision of the last look, or 0 if it is not known."""
+    return (cluster.status and cluster.status.revision) or 0
 
 
 @dataclass
@@ -114,6 +140,7 @@ class Page:
     buttons: Html = NOTHING  # beside the title
     layout: str = ""  # a class of style.css that arranges the parts
     is_answer: bool = False  # to a form, so it cannot be asked for again
+    age: Html = NOTHING  # of what it shows
 
 
 class Frame(Struct, frozen=True):
@@ -133,12 +160,29 @@ def part(name: str, html: Html) -> Html:
     return tag("div", html, data_part=name, data_hash=hash_of(html))
 
 
+def age_view(visit: Visit, again: str) -> Html:
+    """Say when the oldest answer on a page was read, and warn if keys were written since."""
+    if not visit.reads:
+        return NOTHING
+    unchanged = (None, present_revision(visit.cluster))
+    old = [each for each in visit.reads if time.time() - each.at > FRESH_SECONDS]
+    warning = None
+    if any(each.revision not in unchanged for each in old):
+        warning = [
+            label("warn", "Keys may have changed since."),
+            tag("a", "Read again", href=again),
+        ]
+    read = tag("span", "Read at ", when(local(min(each.at for each in visit.reads))))
+    return tag("p", read, warning, class_="age")
+
+
 def whole_page(page: Page, frame: Frame) -> Html:
     command = page.command.line(frame.cluster.selection) if page.command and frame.cluster else ""
     footer = tag("footer", tag("p", "The same on the command line:"), command_box(command))
     main = tag(
         "main",
         tag("div", tag("h1", page.title), page.buttons, class_="title"),
+        part("age", page.age),
         page.before,
         tag("div", [part(*each) for each in page.parts], class_=f"parts {page.layout}".strip()),
         page.fixed,

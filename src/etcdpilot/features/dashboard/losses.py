@@ -5,9 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.recovery.copy_table import USED, CopyRow, CopyTable
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.pieces import card, label, notice, paragraphs, table, whole
+from etcdpilot.features.dashboard.layout import plan_address
+from etcdpilot.features.dashboard.pieces import (
+    button,
+    card,
+    label,
+    notice,
+    paragraphs,
+    table,
+    whole,
+)
 from etcdpilot.model.losses import ListedCopy, LossReport
+from etcdpilot.model.reports.kept_copies import short_name
 from etcdpilot.model.reports.way_back import advice_for
 
 if TYPE_CHECKING:
@@ -61,6 +72,10 @@ def listed_cells(copy: ListedCopy, loss: LossReport) -> list[Content]:
     return [name, kind, age, revision, label("good", notes) if name == loss.used else notes]
 
 
-def way_back_view(way: WayBack, cluster: WatchedCluster) -> Html:
-    """Show the command that undoes a change."""
-    return card("The way back", paragraphs(advice_for([way]), cluster))
+def way_back_view(way: WayBack, cluster: WatchedCluster, *, changes: bool) -> Html:
+    """Show the command that undoes a change, and a link to its plan."""
+    name = short_name(way.copy.name)
+    plan = plan_address(cluster, DashboardAction("undo", backup=name))
+    undo = button("Undo…", plan, "danger", spoken=f"Undo {name}: show the plan")
+    offered = undo if changes and cluster.is_managed and way.undo else None
+    return card("The way back", paragraphs(advice_for([way]), cluster), beside=offered)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import secrets
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -10,7 +12,7 @@ from etcdpilot.console.findings.status import quorum_text
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart, with_conditions
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.sentences import clean
+from etcdpilot.model.sentences import clean, printable
 from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
@@ -61,8 +63,9 @@ def empty(text: str, *more: Content) -> Html:
 
 
 def post_form(action: str, *content: Content, class_: str | None = None) -> Html:
-    """A form that changes something."""
-    return tag("form", content, method="post", action=action, class_=class_)
+    """A form that changes something. However often it is sent, the server carries it out once."""
+    once = hidden_fields(once=secrets.token_hex(8))
+    return tag("form", once, content, method="post", action=action, class_=class_)
 
 
 def query_form(
@@ -116,6 +119,16 @@ def table(
         body.append(tag("tr", tag("th", first, scope="row"), cells))
     content = [tag("caption", caption), tag("thead", tag("tr", columns)), tag("tbody", body)]
     return tag("div", tag("table", content, class_=kind or None), class_="table")
+
+
+def key_name(key: bytes) -> str:
+    """Return the name of a key, with a sign for each space that would not be seen."""
+    return re.sub(r"(?<![^ /]) | (?![^ /])", "␣", printable(key))
+
+
+def some_keys(keys: Sequence[bytes]) -> str:
+    more = f" and {len(keys) - 20:,} more" if len(keys) > 20 else ""
+    return ", ".join(map(key_name, keys[:20])) + more
 
 
 def counted(number: int, one: str, many: str = "") -> str:

@@ -18,7 +18,10 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.changing.dialog import require_named_removals
 from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.recovery.restores import restore_question
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
+from etcdpilot.features.dashboard.layout import FRESH_SECONDS, present_revision
+from etcdpilot.features.dashboard.questions import ReadTime
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.runs import PlanOutline, outline
@@ -38,7 +41,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 MOST = 50  # proposals that are remembered
-FRESH_SECONDS = 10.0
 BEGIN_SECONDS = 120.0  # to fetch programs before the first step
 
 
@@ -60,7 +62,6 @@ class Approving:
     has_sequel: bool = False  # the plans of later stages need no approval
     begun: asyncio.Event = field(default_factory=asyncio.Event)
     unhealthy: ClusterFailed | None = None  # what the change has left
-    ways_back: list[WayBack] = field(default_factory=list)
 
     def show_plan(self, plan: Plan) -> None: ...
 
@@ -77,7 +78,7 @@ class Approving:
         self.begun.set()
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        self.ways_back += ways
+        """The page of the run reads them from the state."""
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.unhealthy = unhealthy
@@ -96,6 +97,8 @@ class PlanForAction:
     approving: Approving | None = None  # while the plan is carried out
     notice: str = ""  # why an earlier plan was not carried out
     made: float = field(default_factory=time.monotonic)
+    question: str = ""  # of a restore, as the command asks it
+    read: ReadTime | None = None
     nonce: str = field(default_factory=new_nonce)  # decides the new IDs in the plan of a restore
 
     @property
@@ -118,7 +121,6 @@ class Planner:
         self.cluster = cluster
         self.proposals: dict[DashboardAction, PlanForAction] = {}
         self.afterwards: dict[str, EtcdpilotError] = {}  # by run: what is left to do after it
-        self.ways_back: dict[str, list[WayBack]] = {}  # by run
         self._tasks: set[asyncio.Task[None]] = set()
 
     def propose(self, action: DashboardAction, *, fresh: bool = False) -> PlanForAction:
@@ -168,10 +170,15 @@ class Planner:
         from etcdpilot.workflows.change.plan_loop import require_no_refusals
 
         reserve_nonce(proposal.nonce)
+        revision = present_revision(self.cluster)
         try:
             async with change_for(proposal.action, self.cluster) as change:
-                plan = await preview(self.cluster.choose(), change)
+                plan = await preview(chosen := self.cluster.choose(), change)
+            proposal.read = ReadTime(time.time(), revision if plan.loss else None)
             proposal.plan, proposal.digest, proposal.loss = outline(plan), digest(plan), plan.loss
+            if proposal.action.restores:
+                async with chosen.open() as context:
+                    proposal.question = restore_question(context, plan)
             require_no_refusals(plan)
             require_named_removals(plan, proposal.action.removes)
         except Exception as error:
@@ -198,8 +205,6 @@ class Planner:
         elif dialog.begun.is_set():
             if proposal.error is not None and (name := self._newest()):
                 self.afterwards[name] = proposal.error
-            if dialog.ways_back and (name := self._newest()):
-                self.ways_back[name] = dialog.ways_back
             self.proposals.clear()  # they were made for the cluster as it was
         proposal.approving, proposal.made = None, time.monotonic()
         self.cluster.look_again()

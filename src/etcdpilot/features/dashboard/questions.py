@@ -7,7 +7,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
@@ -23,13 +23,23 @@ UNUSED_SECONDS = 900.0  # after which an answer is forgotten
 MOST = 40
 
 
+class ReadTime(NamedTuple):
+    """Says when something was read, in seconds since 1970, and the cluster's revision by then.
+
+    The revision is None for what does not depend on the keys."""
+
+    at: float
+    revision: int | None = None
+
+
 @dataclass
 class Asked:
     task: asyncio.Task[object]
     asked: float
+    read: ReadTime
     answered: float = 0.0
-    is_missed: bool = False  # a page was shown without the answer
-    earlier: object = None  # the answer before, while this one is on its way
+    is_missed: bool = False  # a page was shown without the answer, and none with it
+    earlier: Asked | None = None  # the answer before, while this one is on its way
     used: float = 0.0
 
     def is_old(self, least: float) -> bool:
@@ -55,26 +65,34 @@ class Questions:
         *,
         is_update: bool = False,
         kept: float = KEPT_SECONDS,
-    ) -> Answer | EtcdpilotError | None:
-        """None if there is no answer yet, and the error if there is none to be had.
+        revision: int | None = None,
+    ) -> tuple[Answer | EtcdpilotError | None, ReadTime]:
+        """Return the answer, and when it was read. It is None if there is none yet, and the error
+        if there is none to be had.
 
-        A page that updates itself gets the same answer for `kept` seconds, and after that until the
-        next one is there."""
+        A person gets no answer that a page has shown before. A page that updates itself gets the
+        same answer for `kept` seconds, and after that until the next one is there."""
         known = self._asked.get(what)
-        if known is None or known.is_old(kept if is_update else KEPT_SECONDS):
-            earlier = known.task.result() if known is not None and is_update else None
-            task = asyncio.create_task(self._find_out(find_out))
+        is_shown = known is not None and known.task.done() and not known.is_missed
+        is_wanted_anew = is_shown and not is_update
+        if known is None or is_wanted_anew or known.is_old(kept if is_update else KEPT_SECONDS):
+            task, read = (
+                asyncio.create_task(self._find_out(find_out)),
+                ReadTime(time.time(), revision),
+            )
             self._running.add(task)
-            known = self._asked[what] = Asked(task, time.monotonic(), earlier=earlier)
-            known.task.add_done_callback(lambda _, asked=known: self._note(asked))  # type: ignore[misc]
+            known = Asked(task, time.monotonic(), read, earlier=known if is_update else None)
+            task.add_done_callback(lambda _, asked=known: self._note(asked))  # type: ignore[misc]
+            self._asked[what] = known
         known.used = time.monotonic()
         self._forget()
         if known.earlier is None or not is_update:
             await asyncio.wait((known.task,), timeout=PATIENCE_SECONDS)
-        if not known.task.done():
-            known.is_missed = True
-            return cast("Answer | None", known.earlier if is_update else None)
-        return cast("Answer | EtcdpilotError", known.task.result())
+        known.is_missed = not known.task.done()
+        if known.is_missed and is_update and known.earlier is not None:
+            known = known.earlier
+        answer = known.task.result() if known.task.done() else None
+        return cast("Answer | EtcdpilotError | None", answer), known.read
 
     def answer_to(self, what: Hashable) -> object:
         """The one that pages have got last, however old; None if there is none."""

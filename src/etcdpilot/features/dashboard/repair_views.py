@@ -42,7 +42,7 @@ def result_view(
         [notice("warn", fault_view(finding, cluster)) for finding in dict.fromkeys(doubts)],
         [message_view(message, cluster) for message in dict.fromkeys(warnings)],
         tasks_view(report, log, cluster),
-        [way_back_view(way, cluster) for way in report.ways_back],
+        [way_back_view(way, cluster, changes=True) for way in report.ways_back],
         faults_view(report, log),
         copies_table(*log.last_comparison()),
         changes_view(report),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -36,6 +37,7 @@ from etcdpilot.features.dashboard.layout import (
     Page,
     Visit,
     address,
+    age_view,
     document,
     hash_of,
     health_title,
@@ -56,6 +58,7 @@ from etcdpilot.features.dashboard.pages.repair import decline_question, repair_p
 from etcdpilot.features.dashboard.pages.space import space_page
 from etcdpilot.features.dashboard.pages.timeline import history_document, plans_page, timeline_page
 from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
+from etcdpilot.features.dashboard.pages.undo_events import undo_events_page
 from etcdpilot.features.dashboard.pieces import error_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.libs.private_ports import user_of
@@ -70,8 +73,11 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.news import News
 
 Form = dict[str, str]
+FormHandler = Callable[[Request, Form], Awaitable[str | Page]]
 FILES = Path(__file__).parent / "files"
 KINDS = {"style.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}
+PUBLIC_FILES = ("/files/style.css", "/files/icon.svg")
+MOST_RESULTS = 50  # of forms, that are remembered
 HEARTBEAT_SECONDS = 10.0
 LARGEST_FORM = 2 * 1024 * 1024
 HEADERS = {
@@ -96,6 +102,7 @@ PAGES: dict[str, Callable[[Visit], Page | Awaitable[Page]]] = {
     "keys": keys_page,
     "key": key_page,
     "undo": undo_page,
+    "undo-events": undo_events_page,
     "backups": backups_page,
     "backup": backup_page,
     "certificates": certificates_page,
@@ -104,13 +111,19 @@ NEW_LINK = "To get a login link, run on the machine of the dashboard:"
 
 
 def login_help(title: str, text: str, command: str, status: int) -> Response:
-    body = tag("main", tag("h1", title), tag("p", text), tag("p", tag("code", command)))
+    body = tag(
+        "main",
+        tag("h1", title),
+        tag("p", text),
+        tag("p", tag("code", command)),
+        class_="card login",
+    )
     return HTMLResponse(document("Log in", body), status)
 
 
 class Guard:
     """Refuses every request that is not from a browser that has logged in, before anything else
-    looks at it. Only the login link needs no login."""
+    looks at it. Only the login link and the style of its pages need no login."""
 
     def __init__(self, app: ASGIApp, logins: Logins) -> None:
         self.app, self.logins = app, logins
@@ -134,7 +147,8 @@ class Guard:
     def _refused(self, request: Request) -> Response | None:
         if why := refusal(request.method, request.headers):
             return PlainTextResponse(why + "\n", 403)
-        if request.scope["path"].startswith("/login/") and request.method == "GET":
+        path = request.scope["path"]
+        if (path.startswith("/login/") or path in PUBLIC_FILES) and request.method == "GET":
             return None
         word = request.cookies.get(self.logins.cookie, "")
         if word and self.logins.is_logged_in(word, asked_by(request)):
@@ -167,6 +181,7 @@ class Dashboard:
     ) -> None:
         self.clusters, self.news, self.logins, self.changes = clusters, news, logins, changes
         self.planners = {each.slug: Planner(each) for each in clusters}
+        self.results: dict[tuple[str, bytes], asyncio.Future[str | Page]] = {}
 
     def application(self) -> Starlette:
         cluster = "/c/{cluster}"
@@ -202,7 +217,9 @@ class Dashboard:
             return login_help("This link does not work any more", why, command, 403)
         # Not a redirect: browsers leave out strict cookies if a link of another site led here.
         link = tag("p", tag("a", "Open the dashboard", href="/"))
-        text = document("Logged in", tag("main", tag("h1", "You are logged in"), link))
+        text = document(
+            "Logged in", tag("main", tag("h1", "You are logged in"), link, class_="card login")
+        )
         answer = HTMLResponse(text, headers={"Refresh": "0; url=/"})
         answer.set_cookie(
             self.logins.cookie, session, SESSION_SECONDS, httponly=True, samesite="strict"
@@ -256,8 +273,11 @@ class Dashboard:
                     dump(page.document) + "\n", page.status, media_type="application/json"
                 )
             frame = self.frame(request)
+            if visit := getattr(request.state, "visit", None):
+                again = request.url.remove_query_params("turned")
+                page.age = age_view(visit, f"{again.path}?{again.query}")
             if "x-parts" in request.headers:
-                named = [("health", health_view(frame)), *page.parts]
+                named = [("health", health_view(frame)), ("age", page.age), *page.parts]
                 parts = [(name, hash_of(html), html) for name, html in named]
                 return JSONResponse(
                     {"parts": parts, "goto": page.goto, "health": health_title(frame)}
@@ -294,7 +314,8 @@ class Dashboard:
 
     def visit(self, request: Request) -> Visit:
         query, is_update = request.scope["query_string"], "x-parts" in request.headers
-        return Visit(self.cluster(request), query, self.changes, is_update)
+        visit = request.state.visit = Visit(self.cluster(request), query, self.changes, is_update)
+        return visit
 
     async def start_page(self, request: Request) -> Page:
         if len(self.clusters) == 1 and request.scope["path"] == "/":
@@ -342,14 +363,25 @@ class Dashboard:
         text = (await request.body()).decode("ascii", "replace")
         return dict(parse_qsl(text, keep_blank_values=True))
 
-    def changing(
-        self, change: Callable[[Request, Form], Awaitable[str | Page]]
-    ) -> Callable[[Request], Awaitable[Response]]:
+    async def once(self, change: FormHandler, request: Request, form: Form) -> str | Page:
+        """Carry out a form, or return the result that it had when it was first sent.
+
+        Each form of a page has its own word in the field `once`. A program may leave that out."""
+        if "once" not in form:
+            return await change(request, form)
+        sent = str(request.url), hashlib.sha256(await request.body()).digest()
+        if sent not in self.results:
+            self.results[sent] = asyncio.ensure_future(change(request, form))
+            for oldest in list(self.results)[:-MOST_RESULTS]:
+                del self.results[oldest]
+        return await asyncio.shield(self.results[sent])
+
+    def changing(self, change: FormHandler) -> Callable[[Request], Awaitable[Response]]:
         """Answer with the page that `change` returns, or with a redirect to its address."""
 
         async def answer(request: Request) -> Response:
             try:
-                page = await change(request, await self.form(request))
+                page = await self.once(change, request, await self.form(request))
             except Exception as error:
                 page = self.error_page(request, error)
                 if isinstance(error, Refused) and not self.changes:
@@ -362,7 +394,7 @@ class Dashboard:
 
     async def approve(self, request: Request, form: Form) -> str:
         cluster, action = self.cluster(request), read_action(form)
-        if action.do == "restore" and form.get("name") != cluster.name:
+        if action.restores and form.get("name") != cluster.name:
             raise Refused(
                 f"{cluster.name} was not restored.",
                 why="The name that was typed is not the name of this cluster.",

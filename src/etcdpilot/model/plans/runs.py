@@ -35,6 +35,7 @@ class PlanOutline(Tagged, frozen=True):
     refusals: tuple[tuple[str, str, Advice, str], ...] = ()  # what, why, remedy, code
     warnings: tuple[Advice, ...] = ()
     files: tuple[tuple[str, str, str], ...] = ()  # member, path, what
+    source: str = ""  # the copy that a restore continues with
 
 
 def outline(plan: Plan) -> PlanOutline:
@@ -47,6 +48,7 @@ def outline(plan: Plan) -> PlanOutline:
         tuple((each.what, each.why, each.remedy, each.invariant) for each in plan.refusals),
         plan.warnings,
         tuple((each.member, each.path, each.what) for each in plan.changes),
+        plan.loss.used if plan.loss else "",
     )
 
 
@@ -113,6 +115,11 @@ class RecordedRun(Tagged, frozen=True):
     ended: datetime | None = None
     error: tuple[str, str, Advice] | None = None  # what, why, remedy
     stop_requested: bool = False
+
+    @property
+    def source(self) -> str:
+        """Name the copy that the run restores, or return "" if that is not known."""
+        return next((plan.outline.source for plan in self.plans if plan.outline.source), "")
 
     @property
     def interrupted(self) -> bool:

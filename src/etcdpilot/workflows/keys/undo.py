@@ -103,41 +103,6 @@ async def plan_undo(
     return UndoPlan(prefix, revision, tuple(reversals), tuple(expired), tuple(leased))
 
 
-async def plan_taking_back(client: CoreClient, work: KeyUndo) -> tuple[UndoPlan, list[bytes]]:
-    """Plan to take back what `work` has written, and return the keys that this leaves alone.
-
-    Those have been changed by somebody else since.
-    """
-    prefix = work.plan.prefix
-    own = {each.key: each for each in work.plan.reversals if each.key in work.written}
-
-    async def replaced() -> AsyncIterator[KeyValue]:
-        for reversal in own.values():
-            if reversal.now is not None:
-                yield reversal.now
-
-    plan = await plan_undo(
-        client,
-        prefix,
-        replaced(),
-        only_missing=False,
-        drop_leases=False,
-        include_leased=True,
-        only_keys=own,
-    )
-    reversals, of_others = [], []
-    for each in plan.reversals:
-        if each.now is None:
-            is_ours = own[each.key].earlier is None
-        else:
-            is_ours = each.now.mod_revision == work.written[each.key]
-        if is_ours:
-            reversals.append(each)
-        else:
-            of_others.append(each.key)
-    return replace(plan, reversals=tuple(reversals)), of_others
-
-
 async def side_by_side(
     present: AsyncIterator[KeyValue], earlier: AsyncIterator[KeyValue]
 ) -> AsyncIterator[Reversal]:
@@ -165,7 +130,6 @@ class KeyUndo:
     plan: UndoPlan
     progress: Callable[[int], None] = lambda done: None
     undone: set[bytes] = field(default_factory=set)
-    written: dict[bytes, int] = field(default_factory=dict)  # by this, with the revision
     kept: list[bytes] = field(default_factory=list)
     expired: list[bytes] = field(default_factory=list)
     too_large: list[bytes] = field(default_factory=list)
@@ -234,8 +198,6 @@ class KeyUndo:
             return
         for each, result in zip(chunk, answer.results, strict=True):
             assert isinstance(result, TxnResult)
-            if result.succeeded:
-                self.written[each.key] = answer.header.revision
             if result.succeeded and each.now is None:
                 self._created[each.key] = answer.header.revision
             if result.succeeded or is_same(writes.found_key(result.results[0]), each.earlier):
@@ -268,7 +230,6 @@ class KeyUndo:
             if self._deleted.get(key, revision) < revision:
                 await self._transact([Txn((at_revision(key, revision),), (Delete(key),))])
                 self.undone.remove(key)
-                del self.written[key]
                 self.kept.append(key)
 
 

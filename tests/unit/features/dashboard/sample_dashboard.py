@@ -22,7 +22,7 @@ from tests.support.asgi import Answer, ask
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 WELL = Membership.from_states(dict.fromkeys(NAMES, MemberState.VOTING))
-PLACES = (*(place for place, _ in MENU), "member?name=etcd-1", "undo", "plans")
+PLACES = (*(place for place, _ in MENU), "member?name=etcd-1", "undo", "undo-events", "plans")
 SAME_SITE = {"origin": "http://127.0.0.1:8390"}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -11,6 +12,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.etcd.keys import as_bytes
 from etcdpilot.features.dashboard import key_tree
+from etcdpilot.features.dashboard.key_sizes import MOST_KEYS, facts_of
 from etcdpilot.features.dashboard.key_tree import Entry, Level, list_level
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
@@ -104,3 +106,10 @@ async def test_keys_found_before_the_time_limit_are_shown() -> None:
     kv = SortedKeys({f"{folder}/{key}".encode() for folder in range(9) for key in range(300)})
     level = await list_level(kv, b"", seconds=0)
     assert [each.path for each in level.entries] == [b"0/"] and level.more == b"1/"
+
+
+async def test_a_folder_has_its_exact_size_or_none() -> None:
+    small = {b"small/" + b"x" * length for length in range(1, 100)}
+    kv = SortedKeys(small | {b"large/%d" % number for number in range(MOST_KEYS + 1)})
+    sizes = await facts_of(SimpleNamespace(kv=kv), (await list_level(kv, b"")).entries)
+    assert {path: each.stored for path, each in sizes.items()} == {b"small/": sum(map(len, small))}

@@ -17,6 +17,7 @@ from etcdpilot.features.dashboard.findings import finding_cards
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.key_tree import Level
 from etcdpilot.features.dashboard.pages.member import log_line
+from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Problem, SpecError
@@ -202,3 +203,12 @@ def test_a_warning_does_not_hide_that_a_check_has_failed(cluster: WatchedCluster
 def test_only_log_lines_that_a_check_causes_are_dimmed(error: str, is_dimmed: bool):
     text = f"rejected connection on peer endpoint: {error}"
     assert ('class="why"' in log_line(LogLine(text, "", "warn", text))) is is_dimmed
+
+
+async def test_the_sentence_about_growth_agrees_with_the_chart_after_a_burst(browser, cluster):
+    now, sizes = time.time(), [2**20] * 36 + [2**23] * 4
+    readings = [MeasuredValues(now - 60 * (40 - n), "etcd-0", size=x) for n, x in enumerate(sizes)]
+    cluster.writer.history.record(now, None, readings)
+    cluster.writer.read_sizes(now)
+    page = (await browser.get("/c/prod/space")).text
+    assert "went from 1.0 MiB to 8.0 MiB. There is no steady growth" in page

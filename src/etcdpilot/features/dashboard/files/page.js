@@ -75,6 +75,8 @@ function updateChildren(old, fresh) {
 
 function updateNode(old, fresh) {
   if (old.isEqualNode(fresh)) return;
+  // An update between two clicks must not make two forms of one.
+  if (old.name === "once" && fresh.name === "once") return;
   // A click that has begun on one button must not end on another.
   const isOther = old.matches?.("button, .button") && old.textContent !== fresh.textContent;
   if (old.nodeName !== fresh.nodeName || old.id !== fresh.id || isOther) return old.replaceWith(fresh);
@@ -94,6 +96,7 @@ function heard(online) {
 
 news.onmessage = (message) => heard(message.data);
 document.addEventListener("visibilitychange", refresh);
+addEventListener("pageshow", (event) => event.persisted && !isAnswer && location.reload()); // its forms were sent
 setInterval(refresh, 10000); // notices a connection that hangs
 setTimeout(refresh, PAUSE); // an answer may have come before this page listened
 navigator.locks.request("listener", () => new Promise(() => {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from copy import replace
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +26,7 @@ from etcdpilot.features.dashboard.pieces import (
     actions,
     button,
     counted,
+    key_name,
     label,
     not_yet,
     table,
@@ -73,13 +75,10 @@ async def backup_page(visit: Visit) -> Page:
             return await compare(snapshot, client)
 
     # Another page of the list is no reason to read the backup again.
-    is_turning = bool(visit.raw("skip") or visit.raw("prefix"))
-    is_update = visit.is_update or is_turning
+    asking = replace(visit, is_update=True) if visit.text("turned") else visit
     if cluster.is_out_of_service:  # then somebody chooses a backup to restore
-        ask = cluster.questions.ask
-        found = await ask(("backup alone", name), find_out, is_update=is_update, kept=600)
+        found = await asking.ask(("backup alone", name), find_out, kept=600)
     else:
-        asking = Visit(cluster, is_update=is_update)
         found = await asking.ask_etcd(("backup", name), find_out, kept=600)
     page = Page(f"Backup {name}", [], None, Command("backup show {}", name))
     if visit.changes and cluster.is_managed:
@@ -140,7 +139,7 @@ def groups_view(visit: Visit, name: str, found: BackupChanges) -> Html:
         is_divided = any(each != prefix and each.startswith(prefix) for each in found.counts)
         only = KeyScope.FOLDER if is_divided else KeyScope.BELOW
         undo = link_to(cluster, "undo", prefix=prefix, only=only.value, backup=name, all=scope)
-        listing = link_to(cluster, "backup", name=name, prefix=prefix) + "#keys"
+        listing = link_to(cluster, "backup", name=name, prefix=prefix, turned="yes") + "#keys"
         numbers = [whole(counts[word] or None) for word in KINDS]
         kind = "main" if counts["deleted"] else ""
         where = "directly in" if is_divided else "below"
@@ -195,11 +194,13 @@ def keys_view(visit: Visit, name: str, found: BackupChanges) -> Html:
             all=int(word != "deleted"),
         )
         value = tag("a", "Old value", href=old, aria_label=f"Old value of {printable(key)}")
-        link = tag("a", printable(key), href=link_to(cluster, "key", key=key))
+        link = tag("a", key_name(key), href=link_to(cluster, "key", key=key))
         rows.append([link, label(KINDS[word], word), "" if word == "added" else value])
     below = f" below {printable(prefix)}" if prefix else ""
     caption = f"Keys {skipped + 1:,} to {skipped + len(rows):,} of {number:,}{below}"
-    following = link_to(cluster, "backup", name=name, prefix=prefix, skip=skipped + SHOWN_KEYS)
+    following = link_to(
+        cluster, "backup", name=name, prefix=prefix, skip=skipped + SHOWN_KEYS, turned="yes"
+    )
     more = (
         actions(button("Next keys", f"{following}#keys")) if skipped + len(rows) < number else None
     )

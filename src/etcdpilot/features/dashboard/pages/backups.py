@@ -29,6 +29,7 @@ from etcdpilot.features.dashboard.pieces import (
     when,
     whole,
 )
+from etcdpilot.features.dashboard.questions import ReadTime
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
@@ -53,15 +54,17 @@ async def backups_page(visit: Visit) -> Page:
     page = Page("Backups", [], None, Command("backup list"))
     save = post_form(address(cluster, "backups"), tag("button", "Back up now", class_="main"))
     page.buttons = actions(
-        button("Bring back keys", address(cluster, "undo")), save if visit.changes else None
+        button("Bring back keys", address(cluster, "undo")),
+        button("Undo a restore or repair", address(cluster, "undo-events")),
+        save if visit.changes else None,
     )
     if stored is None:
         body, _ = not_yet(error or cluster.problem, "The backups are being listed…", cluster)
     else:
         listed = datetime.fromtimestamp(cluster.backups_at, UTC)
-        old = notice("warn", "This list is from ", when(listed), ".")
+        visit.reads.append(ReadTime(cluster.backups_at))
         body = joined(
-            [error_view(error, cluster), old] if error else None,
+            error_view(error, cluster) if error else None,
             [notice("warn", each) for each in cluster.backup_warnings],
             notice("warn", FOREIGN) if stored.foreign else None,
             [notice("warn", each) for each in (*cluster.store_warnings, *troubles_of(stored))],
@@ -145,7 +148,7 @@ async def recorded_chains(visit: Visit) -> list[Chain] | EtcdpilotError | None:
 
     if cluster.root is None:
         return None
-    return await cluster.questions.ask("periods", find_out, is_update=visit.is_update, kept=30)
+    return await visit.ask("periods", find_out, kept=30)
 
 
 def periods_view(cluster: WatchedCluster, chains: list[Chain] | EtcdpilotError | None) -> Html:

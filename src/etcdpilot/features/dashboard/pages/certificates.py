@@ -20,6 +20,7 @@ from etcdpilot.features.dashboard.pieces import (
     notice,
     table,
 )
+from etcdpilot.features.dashboard.questions import ReadTime
 from etcdpilot.model.advice import Command
 from etcdpilot.model.state.rotation import RotationPhase
 
@@ -43,6 +44,7 @@ def certificates_page(visit: Visit) -> Page:
         body, _ = not_yet(error, "The certificates are being read…", cluster)
         page.parts = [("certificates", body), ("rotation", NOTHING)]
         return page
+    visit.reads.append(ReadTime(report.now.timestamp()))
     is_ours = cluster.is_managed and report.rows
     page.parts = [
         ("certificates", report_view(cluster, report)),

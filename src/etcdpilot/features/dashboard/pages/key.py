@@ -27,6 +27,7 @@ from etcdpilot.features.dashboard.pieces import (
     button,
     card,
     hidden_fields,
+    key_name,
     not_yet,
     notice,
     post_form,
@@ -76,7 +77,7 @@ async def key_page(visit: Visit) -> Page:
 
     is_alone = cluster.is_out_of_service
     found = await visit.ask_etcd(("key", key, is_alone), find_out)
-    page = Page(printable(key), [], None, Command("kv history {}", key))
+    page = Page(key_name(key), [], None, Command("kv history {}", key))
     page.before = above(cluster, key)
     if not isinstance(found, KeyView):
         body, page.document = not_yet(found, READING, cluster)
@@ -246,10 +247,15 @@ async def wanted_value(client: CoreClient, key: bytes, form: Mapping[str, str]) 
     if form.get("delete"):
         return None
     if back_to := form.get("back-to", ""):
-        old = await client.kv.get(key, revision=int(back_to))
-        if old is None:
-            raise SpecError(f"The key did not exist at revision {back_to}.")
-        return old.value
+        # The oldest value in the history outlives the compaction of its own revision.
+        for event in await history(client, key):
+            if event.revision == int(back_to) and event.type is EventType.PUT:
+                return event.kv.value
+        raise SpecError(
+            f"etcd no longer has the value of revision {back_to}.",
+            why="It has compacted its history since the page was shown.",
+            remedy="To bring the value back from a backup, choose Bring back keys on the page Keys.",
+        )
     return form.get("value", "").replace("\r\n", "\n").encode()
 
 
@@ -283,7 +289,7 @@ def preview_page(
         if is_typed
         else None,
     ]
-    page = Page(f"{verb} {printable(key)}?", [], None, fixed=joined(body), is_answer=True)
+    page = Page(f"{verb} {key_name(key)}?", [], None, fixed=joined(body), is_answer=True)
     page.before = above(cluster, key)
     return page
 

@@ -15,6 +15,7 @@ from etcdpilot.features.dashboard.pieces import (
     button,
     empty,
     hidden_fields,
+    key_name,
     not_yet,
     notice,
     query_form,
@@ -82,7 +83,7 @@ def entry_document(entry: Entry, facts: KeyFacts | None) -> dict[str, Any]:
         "path": printable(entry.path),
         "keys": entry.keys or None,
         "size": facts.size if facts else None,
-        "is_estimate": facts.is_estimate if facts else None,
+        "is_estimate": False if facts else None,
         "revision": (facts.revision or None) if facts else None,
         "lease": lease_text(facts.lease) if facts and facts.lease else None,
     }
@@ -100,9 +101,9 @@ def path_view(cluster: WatchedCluster, prefix: bytes, key: bytes = b"") -> Html:
         end += len(part) + 1
         if end <= len(prefix) and prefix[:end].strip(b"/"):
             link = link_to(cluster, "keys", prefix=prefix[:end])
-            links.append(tag("li", tag("a", printable(part) + "/", href=link)))
+            links.append(tag("li", tag("a", key_name(part) + "/", href=link)))
     if key:
-        links.append(tag("li", printable(key[len(prefix) :]), aria_current="page"))
+        links.append(tag("li", key_name(key[len(prefix) :]), aria_current="page"))
     return tag("nav", tag("ol", links, class_="path"), aria_label="Folders above")
 
 
@@ -125,13 +126,16 @@ def level_view(visit: Visit, level: Level, sizes: Sizes) -> Html:
         if level.more
         else None
     )
+    if text and prefix:
+        more = joined(more, actions(button("Search all keys", link_to(cluster, "keys", find=text))))
     if not level.entries:
         if not text:
             return empty("There are no keys here." if prefix else "The cluster has no keys yet.")
-        so_far = f" up to {printable(level.more)}" if level.more else ""
-        return empty(f"No name{so_far} contains “{printable(text)}”.", more)
+        below = f" below {key_name(prefix)}" if prefix else ""
+        so_far = f" up to {key_name(level.more)}" if level.more else ""
+        return empty(f"No name{below}{so_far} contains “{printable(text)}”.", more)
     rows = [entry_cells(cluster, prefix, each, sizes.get(each.path)) for each in level.entries]
-    title = f"Below {printable(prefix)}" if prefix else "All keys"
+    title = f"Below {key_name(prefix)}" if prefix else "All keys"
     title += f", with “{printable(text)}” in the name" if text else ""
     return joined(table(title, HEAD, rows, numbers=HEAD[1:], kind="keys"), more)
 
@@ -139,8 +143,8 @@ def level_view(visit: Visit, level: Level, sizes: Sizes) -> Html:
 def entry_cells(
     cluster: WatchedCluster, prefix: bytes, entry: Entry, facts: KeyFacts | None
 ) -> list[Content]:
-    name = printable(entry.path[len(prefix) :]) or "(the key with this name)"
-    amount = f"{'≈ ' * facts.is_estimate}{size(facts.stored)}" if facts else ""
+    name = key_name(entry.path[len(prefix) :]) or "(the key with this name)"
+    amount = size(facts.stored) if facts else "unknown"
     if entry.is_folder:
         link = tag("a", name, href=link_to(cluster, "keys", prefix=entry.path), class_="folder")
         return [link, whole(entry.keys), amount, "", ""]

@@ -169,10 +169,7 @@ async def log_of(visit: Visit, name: str) -> MemberLog | EtcdpilotError | None:
 
         return await read_log(visit.cluster.connected(), name, lines=lines)
 
-    questions = visit.cluster.questions
-    return await questions.ask(
-        ("log", name, lines), find_out, is_update=visit.is_update, kept=LOG_SECONDS
-    )
+    return await visit.ask(("log", name, lines), find_out, kept=LOG_SECONDS)
 
 
 def log_view(visit: Visit, name: str, log: MemberLog | EtcdpilotError | None) -> Html:

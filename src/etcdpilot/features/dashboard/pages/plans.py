@@ -10,8 +10,8 @@ from msgspec.structs import asdict
 
 from etcdpilot.console.changing.way_back import way_back_document
 from etcdpilot.console.results.certificates import question_about_clients
-from etcdpilot.features.dashboard.actions import DashboardAction, ways_on
-from etcdpilot.features.dashboard.happenings import run_state
+from etcdpilot.features.dashboard.actions import DashboardAction, continuation, ways_on
+from etcdpilot.features.dashboard.happenings import run_happening, run_state
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
     NoSuchPage,
@@ -40,9 +40,11 @@ from etcdpilot.features.dashboard.pieces import (
     when,
 )
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
+from etcdpilot.features.dashboard.ways_back import ways_back_from
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.json_values import to_json
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.runs import (
     OutlinedStep,
     PlanOutline,
@@ -52,6 +54,7 @@ from etcdpilot.model.plans.runs import (
 )
 from etcdpilot.model.units import briefly, plural
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import unfinished
 from etcdpilot.state.runs import read_run
 
 if TYPE_CHECKING:
@@ -86,13 +89,15 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     shown = label("bad", "done, with a problem") if left else label(*run_state(run))
     took = f", took {briefly(run.ended - run.began)}" if run.ended else ""
     head = [tag("p", shown, " · began ", when(run.began), f"{took}, by {run.by}", role="status")]
+    if run.succeeded and run.command == "restore":
+        head.append(tag("p", f"{run_happening(run, cluster).what}."))
     if run.error is not None:
         what, why, remedy = run.error
         head.append(error_view(EtcdpilotError(what, why=why, remedy=remedy), cluster))
     elif left is not None:
         head.append(error_view(left, cluster))
-    ways_back = planner.ways_back.get(run.id, [])
-    head += (way_back_view(each, cluster) for each in ways_back)
+    ways_back = ways_back_from(run, cluster)
+    head += (way_back_view(each, cluster, changes=changes) for each in ways_back)
     if run.interrupted:
         text = "Its process died before it finished. Steps that are done stay done."
         head.append(tag("p", text))
@@ -105,7 +110,10 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     document["way_back"] = [way_back_document(each, cluster.selection) for each in ways_back]
     if left is not None:
         document["error"] = [left.what, left.why, rendered(left.advice, cluster.selection)]
-    return Page(run.command, parts, document, Command.recorded(run.command), layout="plan")
+    command = Command.recorded(run.command)
+    if run.command == "restore" and run.source:
+        command = command.plus("{}", run.source)
+    return Page(run.command, parts, document, command, layout="plan")
 
 
 def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
@@ -119,10 +127,12 @@ def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
         )
     if run.succeeded or cluster.root is None:
         return NOTHING
-    buttons = [
-        button(text, plan_address(cluster, action), "main")
-        for text, action in ways_on(run, StateFolder(cluster.root))
-    ]
+    is_restore = Command.recorded(run.command).verb in RESTORES
+    restore = unfinished(StateFolder(cluster.root)) if is_restore else None
+    if is_restore and restore is None:  # it was finished or cancelled since
+        return NOTHING
+    ways = ways_on(continuation(run), restore)
+    buttons = [button(text, plan_address(cluster, action), "main") for text, action in ways]
     return actions(*buttons) if buttons else NOTHING
 
 
@@ -172,6 +182,8 @@ async def proposal_page(visit: Visit, proposal: PlanForAction) -> Page:
         )
     body: list[Content] = [proposal_state(cluster, proposal)]
     form = loss = NOTHING
+    if proposal.read is not None:
+        visit.reads.append(proposal.read)
     if plan is not None:
         body.append(plan_view(cluster, [plan], [ShownStep(each) for each in plan.steps]))
         if proposal.may_be_approved and not proposal.running and plan.steps:
@@ -182,7 +194,7 @@ async def proposal_page(visit: Visit, proposal: PlanForAction) -> Page:
         "plan": to_json(plan, cluster.selection) if plan else None,
         "error": rendered(proposal.error.whole, cluster.selection) if proposal.error else None,
     }
-    if form and action.do == "restore":
+    if form and action.restores:
         loss = loss_view(cluster, proposal)
     parts = [("plan", joined(body)), ("loss", loss), ("approval", form)]
     return Page(
@@ -207,17 +219,21 @@ def proposal_state(cluster: WatchedCluster, proposal: PlanForAction) -> Content:
 
 def loss_view(cluster: WatchedCluster, proposal: PlanForAction) -> Html:
     """Show what a restore costs, from the comparison that the command shows too."""
+    copies = copies_view(None, proposal.loss, cluster)
+    if proposal.action.do == "undo" or not proposal.action.backup:
+        return copies
     lost = "Everything written after this backup will be missing from the cluster."
     link = link_to(cluster, "backup", name=proposal.action.backup)
     some = button("Compare, and bring back only some keys", link)
     warning = notice("bad", tag("p", tag("strong", lost)), some)
-    return joined(warning, copies_view(None, proposal.loss, cluster))
+    return joined(warning, copies)
 
 
 def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline) -> Html:
     action, confirm = proposal.action, None
-    if action.do == "restore":
-        confirm = text_field("name", f"Type {cluster.name} to confirm", required=True)
+    if action.restores:
+        name = text_field("name", f"Type {cluster.name} to confirm", required=True)
+        confirm = joined(tag("p", tag("strong", proposal.question)), name)
     elif action.do == "rotate-ca" and cluster.root is not None:
         question = question_about_clients(cluster.root).replace("`", "")
         confirm = notice("warn", question) if question else None

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.console.results.space import PREFIX_COLUMNS, percent, prefix_document, prefix_rows
 from etcdpilot.features.dashboard.actions import DashboardAction
@@ -11,8 +10,13 @@ from etcdpilot.features.dashboard.charts import bar
 from etcdpilot.features.dashboard.health import fullness, quota_forecast, quota_of
 from etcdpilot.features.dashboard.history import DAY
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.layout import Page, Visit, link_to, plan_address
-from etcdpilot.features.dashboard.member_charts import charts_view, recollect, spans_view
+from etcdpilot.features.dashboard.layout import Page, Visit, link_to, plan_address, present_revision
+from etcdpilot.features.dashboard.member_charts import (
+    Recollection,
+    charts_view,
+    recollect,
+    spans_view,
+)
 from etcdpilot.features.dashboard.member_rows import member_link, staleness
 from etcdpilot.features.dashboard.periods import asked_period
 from etcdpilot.features.dashboard.pieces import (
@@ -32,6 +36,7 @@ from etcdpilot.model.units import size
 from etcdpilot.observing.keys.contents import scan
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.errors import EtcdpilotError
     from etcdpilot.model.reports.status import MemberRow
@@ -40,25 +45,36 @@ CHEAP_BYTES = 32 * 2**20  # of a database whose keys are read without being aske
 WORTH_FREEING = 2**20
 
 
+class Usage(NamedTuple):
+    """Holds a scan of the keys, and the facts of the same time. Later ones would not fit it."""
+
+    contents: Contents
+    in_use: int
+    revision: int
+
+
 async def space_page(visit: Visit) -> Page:
     cluster = visit.cluster
     rows = [row for row in cluster.status.members if row.db_size] if cluster.status else []
     in_use = max((row.db_size_in_use or row.db_size or 0 for row in rows), default=0)
     is_cheap = 0 < in_use < CHEAP_BYTES
     measure = (is_cheap or bool(visit.text("measure"))) and not cluster.is_out_of_service
-    kept = 300 if is_cheap else DAY
-    read_all = partial(scan, only_sizes=True)
+
+    async def read_all(client: CoreClient) -> Usage:
+        return Usage(await scan(client, only_sizes=True), in_use, present_revision(cluster))
+
+    kept = 10 if is_cheap else DAY
     found = await visit.ask_etcd("contents", read_all, kept=kept) if measure else None
-    prefixes = found.prefixes if isinstance(found, Contents) else None
+    prefixes = found.contents.prefixes if isinstance(found, Usage) else None
     history = await recollect(cluster, await asked_period(visit, longest=DAY, most=180))
     charts = charts_view(cluster, history, ("size", "writes"))
     parts = [
         ("members", members_view(cluster, rows)),
         (
             "forecast",
-            joined(spans_view(visit, "Growth", "space"), forecast_view(cluster), charts),
+            joined(spans_view(visit, "Growth", "space"), forecast_view(cluster, history), charts),
         ),
-        ("prefixes", prefixes_view(cluster, found, in_use) if measure else offer_view(cluster)),
+        ("prefixes", prefixes_view(cluster, found) if measure else offer_view(cluster)),
     ]
     forecast = quota_forecast(cluster)
     document: dict[str, Any] = {
@@ -108,15 +124,25 @@ def member_cells(cluster: WatchedCluster, row: MemberRow) -> list[Content]:
     return [member_link(row.name, cluster), gauge, *sizes]
 
 
-def forecast_view(cluster: WatchedCluster) -> Html:
+def forecast_view(cluster: WatchedCluster, history: Recollection) -> Html:
+    """Say what the chart shows, and then what the forecast makes of the last day."""
+    largest: dict[float, float] = {}
+    for each in history.readings:
+        largest[each.at] = max(largest.get(each.at, 0), each.size or 0)
+    sizes = [size(each) for each in largest.values() if each]
+    sentences = []
+    if len(set(sizes)) > 1:
+        sentences.append(f"In this time, the database went from {sizes[0]} to {sizes[-1]}.")
     forecast = quota_forecast(cluster)
     if forecast is None:
-        return tag("p", "Not enough data yet. A forecast needs sizes from at least ten minutes.")
-    text = f"The database {forecast.trend}."
-    if forecast.time_left:
+        sentences.append("A forecast needs sizes from at least ten minutes.")
+    elif forecast.time_left:
         quota = size(quota_of(cluster))
-        text += f" At this rate, it reaches its quota of {quota} in {forecast.time_left}."
-    return tag("p", text)
+        sentences.append(f"Apart from bursts, it {forecast.trend}.")
+        sentences.append(f"At this rate, it reaches its quota of {quota} in {forecast.time_left}.")
+    else:
+        sentences.append("There is no steady growth that would fill it.")
+    return tag("p", " ".join(sentences))
 
 
 def offer_view(cluster: WatchedCluster) -> Html:
@@ -127,12 +153,11 @@ def offer_view(cluster: WatchedCluster) -> Html:
     return card("Largest prefixes", tag("p", text), estimate)
 
 
-def prefixes_view(
-    cluster: WatchedCluster, found: Contents | EtcdpilotError | None, in_use: int
-) -> Html:
+def prefixes_view(cluster: WatchedCluster, usage: Usage | EtcdpilotError | None) -> Html:
     """Show the analysis of `doctor --deep` and `recover nospace`."""
-    if not isinstance(found, Contents):
-        return card("Largest prefixes", not_yet(found, "Values are being read…", cluster)[0])
+    if not isinstance(usage, Usage):
+        return card("Largest prefixes", not_yet(usage, "Values are being read…", cluster)[0])
+    found, in_use, revision = usage
     total = sum(each.record_bytes for each in found.prefixes)
     rows: list[list[Content]] = []
     for each, (name, share, *numbers) in zip(found.prefixes, prefix_rows(found), strict=False):
@@ -140,7 +165,6 @@ def prefixes_view(
         link = tag("a", name, href=link_to(cluster, "keys", prefix=each.prefix))
         rows.append([link, tag("span", gauge, class_="gauge"), *numbers])
     advice = None
-    revision = cluster.status and cluster.status.revision
     if revision and has_much_history(found, in_use) and in_use - found.live_bytes > WORTH_FREEING:
         compact = Remedy(
             "A lower `auto-compaction-retention` keeps the history short. This deletes all of it now, "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -13,7 +14,7 @@ from etcdpilot.features.dashboard.earlier_keys import (
     UndoOffer,
     UndoWish,
     offer_for,
-    remember_undo,
+    save_replaced,
 )
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_values import difference_view
@@ -28,11 +29,13 @@ from etcdpilot.features.dashboard.pieces import (
     error_view,
     form_field,
     hidden_fields,
+    key_name,
     label,
     not_yet,
     notice,
     post_form,
     query_form,
+    some_keys,
     table,
     text_field,
     zone,
@@ -71,7 +74,7 @@ EFFECTS = {
 def wish_of(visit: Visit) -> UndoWish:
     """A time or a revision goes before the backup, which the form always names."""
     if change := visit.text("change"):
-        return UndoWish(b"", only_missing=False, change=change)
+        return UndoWish(visit.raw("prefix"), only_missing=False, change=change)
     scopes = {each.value: each for each in KeyScope}
     if visit.text("only") not in scopes:
         raise SpecError(f"{visit.text('only')!r} is neither `key` nor `folder`.")
@@ -181,8 +184,7 @@ def offer_view(visit: Visit, offer: UndoOffer) -> Html:
 
 
 def keys_notice(why: str, keys: Sequence[bytes]) -> Html:
-    more = f" and {len(keys) - 20:,} more" if len(keys) > 20 else ""
-    return notice("warn", f"{why}: {', '.join(map(printable, keys[:20]))}{more}")
+    return notice("warn", f"{why}: {some_keys(keys)}")
 
 
 def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
@@ -239,7 +241,7 @@ def key_cells(reversal: Reversal, show: str) -> list[Content]:
     value: Content = size(len(earlier.value)) if earlier else "–"
     if show and all(len(kv.value) <= LONGEST_SHOWN for kv in (now, earlier) if kv):
         value = difference_view(now, earlier, secrets=False)
-    return [printable(reversal.key), label(*EFFECTS[effect_of(reversal)]), value]
+    return [key_name(reversal.key), label(*EFFECTS[effect_of(reversal)]), value]
 
 
 async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
@@ -255,7 +257,8 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
             remedy="Go back, load the page again, and check the new list.",
             code="REF-051",
         )
-    cluster.questions.forget_all()  # a second click finds no plan
+    cluster.questions.forget_all()  # so that no other page can approve it too
+    saved = await asyncio.to_thread(save_replaced, offer.plan, cluster)
     failure = None
     work = KeyUndo(cluster.connected().connection.client(), offer.plan)
     try:
@@ -264,10 +267,9 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
         failure = error
     cluster.questions.forget_all()
     if work.undone:
-        remember_undo(offer.token, work, cluster)
         what = f"{counted(len(work.undone), 'key was', 'keys were')} reverted in the dashboard"
         cluster.writer.did("keys", what)
-    body = joined(result_view(visit, work, offer.token, failure))
+    body = joined(result_view(visit, work, saved.name, failure))
     return Page(TITLE, [], None, fixed=body, is_answer=True, status=400 if failure else 200)
 
 
@@ -283,9 +285,9 @@ def result_view(
     if failure is not None:
         yield error_view(failure, cluster)
     folder = plan.prefix[: plan.prefix.rfind(b"/") + 1]
-    back = link_to(cluster, "undo", change=change)
+    back = link_to(cluster, "undo", prefix=plan.prefix, change=change)
     yield actions(
         button("Show what is left", same_page(visit), "main") if failure else None,
         button("Open the keys", link_to(cluster, "keys", prefix=folder)),
-        button("Take this back…", back) if work.written else None,
+        button("Take this back…", back) if work.undone else None,
     )

@@ -1,0 +1,87 @@
+"""Chooses the event and the kept copy that an undo goes back to, on a terminal or on a page."""
+
+from collections.abc import Callable
+
+from etcdpilot.console.recovery.undo_events import History, age_of, summary_of
+from etcdpilot.console.text import clean
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import NO_WAY_BACK
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.reports.undo_events import EventKind, UndoEvent
+
+UndoCommand = Callable[[str], Command]  # returns `undo` with this word, for advice
+
+
+def event_named(name: str, history: History, undo_with: UndoCommand) -> UndoEvent:
+    """Return the event with this name. Raise SpecError if there is none."""
+    for event in history.events:
+        if event.is_named(name):
+            return event
+    raise SpecError(
+        f"There is no event {clean(name)}.",
+        why=unsearched_text(history),
+        remedy=Remedy("To see all events:", undo_with("--list")),
+    )
+
+
+def copy_to_go_back_to(
+    event: UndoEvent, history: History, undo_with: UndoCommand, tell: Callable[[str], None]
+) -> str:
+    """Tell the event, and name the copy with its data. Raise Refused if there is no way back."""
+    heading = f"{event.name}, {age_of(event)} ago: {summary_of(event)}."
+    if event.kind is not EventKind.REPLACED:
+        raise nothing_replaced(heading, event, history, undo_with)
+    tell(heading)
+    source = event.source
+    if source is None:
+        copies = [f"{x.name}: {x.problem or f'revision {x.revision}'}" for x in event.copies]
+        choices = [undo_with(x.name) for x in event.copies if not x.problem]
+        raise Refused(
+            f"No copy with all writes of that data was found. The best was {event.missing}.",
+            why="\n".join([*copies, unsearched_text(history)]).strip(),
+            remedy=Remedy("To go back with fewer writes:" if choices else None, *choices[:1]),
+            code=NO_WAY_BACK,
+        )
+    if event.missing:
+        other = source.kept.member or source.name
+        tell(f"! {event.missing} was not found. {other} has the same writes.")
+    for copy in event.copies:
+        if copy.problem and not event.recorded:
+            tell(f"! {copy.name} may have more writes, but {copy.problem}.")
+    for later in history.events:
+        if not later.is_open and any(event.has_copy(x.successor or "") for x in later.recorded):
+            tell(f"! The cluster has gone back to this data before, {age_of(later)} ago.")
+            break
+    return source.name
+
+
+def rivals_of(copy: str, event: UndoEvent) -> list[str]:
+    """Name the other members' copies of an event, with which the chosen one is compared."""
+    names = [x.name for x in event.copies if x.kept.member and not x.problem and x.revision != 1]
+    return [name for name in names if name != copy] if copy in names else []
+
+
+def nothing_replaced(
+    heading: str, event: UndoEvent, history: History, undo_with: UndoCommand
+) -> Refused:
+    """Say what a rejoin or a correction has kept, and where. Neither is undone."""
+    kept = [f"    {copy.kept.member}: {copy.kept.path}" for copy in event.copies]
+    why = "The cluster kept its data, so there is nothing to go back to. The old files are here:"
+    compare = None
+    if event.kind is EventKind.CORRECTED:
+        why = "No data was replaced. To take the correction back, copy these old files into place:"
+    elif event.source and (event.source.revision or 1) > 1:
+        compare = Remedy(
+            "To compare them with the cluster:", Command("backup diff {}", event.source.name)
+        )
+    others = (each for each in history.events if each.kind is EventKind.REPLACED)
+    earlier = None
+    if last := next(others, None):
+        earlier = Remedy(f"To undo the last {last.command}:", undo_with(last.name))
+    remedy = Remedy(compare, earlier)
+    return Refused(heading, why="\n".join([why, *kept]), remedy=remedy, code=NO_WAY_BACK)
+
+
+def unsearched_text(history: History) -> str:
+    """Name the places that could not be searched for kept copies."""
+    return "\n".join(f"Not searched: {x}. {why}" for x, why in history.kept.unexamined.items())
