@@ -143,6 +143,15 @@ def test_a_certificate_of_thirty_days_leaves_two_weeks_for_its_delivery(begin):
     assert "expires in 14 days" in must(user, "upkeep status")
 
 
+def test_status_reports_a_short_lived_certificate_as_early_as_pki_status(begin):
+    user = begin(members=1)
+    shutil.rmtree(issue(user, "batch", "--days 30"))
+    wait(user, 15.5)
+    must(user, "backup save")
+    for command in ("pki status", "status"):
+        assert "expires in 14 days" in user.type(command).text
+
+
 def test_an_expired_client_keeps_no_member_from_being_repaired(begin):
     user = begin()
     issue(user, "batch", "--days 1")

@@ -4,10 +4,13 @@ import base64
 import json
 import os
 from copy import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
+from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateSpec
+from etcdpilot.pki.authority import issue, load_authority
 from lab.generators.simulate import company
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
 from lab.generators.simulate.world import patroni
@@ -50,6 +53,19 @@ def test_a_listed_consumer_of_another_ca_is_an_error_for_all_until_it_is_repaire
     for command in ("status", "pki status", "upkeep run --only doctor"):
         ended = user.type(command)
         assert ended.code == 1 and "patroni.crt" in ended.text, ended.text
+    assert "Repaired." in user.type("repair --yes").text, user.transcript[-1]
+    assert answer(doctor(user), "clients") == "yes"
+
+
+def test_a_listed_consumer_with_a_certificate_for_servers_is_an_error_until_it_is_repaired(begin):
+    user = begin(consumers=True, members=1)
+    folder = user.site.state / "authorities"
+    signer = load_authority(*((folder / f"client-ca.{x}").read_bytes() for x in ("crt", "key")))
+    spec = replace(CertificateSpec.of_client("patroni"), extended_usages=(SERVER_AUTH,))
+    wrong = issue(signer, spec, datetime.now(UTC)).certificate_pem
+    user.world.machines[PATRONI_HOST].files[PATRONI_CERTIFICATE] = File(wrong)
+    report = doctor(user)
+    assert (report["findings"][0]["rule"], answer(report, "clients")) == ("TLS-016", "no")
     assert "Repaired." in user.type("repair --yes").text, user.transcript[-1]
     assert answer(doctor(user), "clients") == "yes"
 

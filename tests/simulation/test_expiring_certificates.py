@@ -12,6 +12,7 @@ from lab.generators.simulate.sequence import followable
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
 from lab.generators.simulate.world.host import MemoryHost
 from lab.generators.simulate.world.machine import File
+from lab.generators.simulate.world.network import Network
 from tests.simulation.story_steps import wait
 
 UPKEEP = "upkeep run --only certificates"
@@ -77,7 +78,18 @@ def test_if_the_files_of_a_member_cannot_be_read_its_ports_tell_the_dates(begin,
     wait(user, 350)
     monkeypatch.setattr(MemoryHost, "look", refuse)
     said = user.type("pki status").text
-    assert "etcd-1 peer port: expires in" in said and "etcd-1 could not be checked" in said
+    assert f"etcd-1 https://{HOSTS[1]}:2380: expires in" in said
+    assert "etcd-1 could not be checked" in said
+
+
+def test_a_port_that_shows_a_damaged_certificate_confirms_no_file(begin, monkeypatch):
+    async def damaged(*_):
+        return (b"\x30\x00",)
+
+    user = begin(members=1)
+    monkeypatch.setattr(Network, "served_chain", damaged)
+    rows = json.loads(user.site.run(("pki", "status", "-o", "json")).text)["certificates"]
+    assert [row["shown"] for row in rows if row["purpose"] in ("server", "peer")] == [None, None]
 
 
 def test_one_adopted_member_with_an_expired_certificate_is_rescued_while_the_others_run(begin):

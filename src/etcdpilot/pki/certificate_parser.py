@@ -161,6 +161,14 @@ def chain_or_nothing(text: bytes, trusted: bytes) -> tuple[CertificateFacts, ...
         return ()
 
 
+def rejects(trusted: bytes, text: bytes) -> bool:
+    """Tell whether these CAs have no signer of a certificate. Damaged files decide nothing."""
+    try:
+        return not chain(text, trusted)
+    except SpecError:
+        return False
+
+
 def climb(
     leaf: x509.Certificate,
     anchors: Sequence[x509.Certificate],

@@ -14,7 +14,7 @@ from msgspec import Struct
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.facts import DRIFT, Fix
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.certificate_rows import notice_period
+from etcdpilot.model.reports.certificate_rows import URGENT, URGENT_FOR_AUTHORITY, is_ending
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTH,
     EXTENDED_USAGES,
@@ -100,9 +100,8 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         has_early_authority = any(now < each.not_before for each in (use.chain or ())[1:])
         if not has_early_authority:  # otherwise a new certificate would not help
             yield use.blocker("TLS-001", what, why, issue_again(use.issuer, cure))
-    elif is_fresh(leaf, now, needs_person=use.needs_person):
-        return  # also of a short life: it is not time to renew it yet
-    elif severity := _urgency(leaf.not_after - now):
+    elif is_ending(leaf.not_before, leaf.not_after, now, needs_person=use.needs_person):
+        severity = _urgency(leaf.not_after - now)
         why = ""
         if leaf.not_after < now:
             # etcd starts with an expired certificate, and open connections continue, so a cluster
@@ -112,11 +111,6 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
             "TLS-001", severity, end_text(leaf.not_after, now), why, issue_again(use.issuer)
         )
         yield replace(ending, stops=leaf.not_after <= now)
-
-
-def is_fresh(facts: CertificateFacts, now: datetime, *, needs_person: bool = False) -> bool:
-    whole = facts.not_after - facts.not_before
-    return facts.not_after - now >= (notice_period(whole) if needs_person else whole / 3)
 
 
 def end_text(ends: datetime, now: datetime) -> str:
@@ -351,8 +345,8 @@ def authority_lifetime(
         why = "All certificates that it signed are rejected."
         expired = use.blocker("TLS-002", end_text(authority.not_after, now), why, remedy)
         yield replace(expired, severity=Severity.CRITICAL)
-    elif days < 365 and not (use.issuer is IssuedBy.USER and is_fresh(authority, now)):
-        severity = Severity.ERROR if days < 90 else Severity.WARNING
+    elif days < 365 and (use.issuer is not IssuedBy.USER or authority.is_running_out(now)):
+        severity = Severity.ERROR if days < URGENT_FOR_AUTHORITY.days else Severity.WARNING
         why = "All certificates that it signed expire with it."
         yield use.finding("TLS-002", severity, end_text(authority.not_after, now), why, remedy)
 
@@ -367,8 +361,7 @@ def authority_usages(
         yield use.blocker("TLS-010", what, why, remedy)
 
 
-def _urgency(left: timedelta) -> Severity | None:
-    for days, severity in ((3, Severity.CRITICAL), (14, Severity.ERROR), (30, Severity.WARNING)):
-        if left < timedelta(days=days):
-            return severity
-    return None
+def _urgency(left: timedelta) -> Severity:
+    if left < timedelta(days=3):
+        return Severity.CRITICAL
+    return Severity.ERROR if left < URGENT else Severity.WARNING

@@ -38,7 +38,7 @@ EXEMPT = {
         "diagnosing/managers/moved_nodes.py": "mv --backup",
         "model/reports/disk_fillers.py": "rm -r",
         "model/spec/managers.py": "delete node",
-        "observing/certificates/consumer_trust.py": "Add the CA",
+        "observing/certificates/consumer_checks.py": "Add the CA",
         "planning/converge/membership.py": "old names in the cluster file",
         "state/shared_problems.py": "mv",
         "state/shelf.py": "Upgrade the server",

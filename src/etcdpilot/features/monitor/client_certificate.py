@@ -11,7 +11,6 @@ from etcdpilot.files.atomic_writes import Owner, find_owner
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
 from etcdpilot.observing.certificates.client_files import look_at_client
 from etcdpilot.pki.client_options import ClientOptions
-from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.cluster import Cluster
@@ -57,7 +56,7 @@ def is_usable(options: ClientOptions, state: StateFolder) -> bool:
     if record is None or not record.is_written or (options.in_place and not record.in_place):
         return False
     facts = look_at_client(record, state).facts
-    is_valid = facts is not None and not is_running_out(facts, datetime.now(UTC))
+    is_valid = facts is not None and not facts.is_running_out(datetime.now(UTC))
     return is_valid and belongs_to(options.key, options.owner)
 
 

@@ -20,6 +20,8 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 CONTROLLER = "controller"  # the place of the CAs, and of etcdpilot's own client certificate
 ISSUED = "issued"  # the place of the certificates of `pki client`
 SOON = timedelta(days=30)
+URGENT = timedelta(days=14)  # from then on, the end of a certificate is an error
+URGENT_FOR_AUTHORITY = timedelta(days=90)
 NOTICE = timedelta(days=16)  # two weeks for a person, and two days for a message to be sent
 UnseenCertificate = tuple[str, str]  # the place, and why it could not be checked
 
@@ -32,6 +34,16 @@ def notice_period(lifetime: timedelta) -> timedelta:
     """Say how long before its end a certificate is due, if a person must replace it: a third of
     its lifetime, or up to half of a short one."""
     return max(lifetime / 3, min(lifetime / 2, NOTICE))
+
+
+def margin(lifetime: timedelta, *, needs_person: bool = False) -> timedelta:
+    """Say how long before its end a leaf is reported. Programs renew theirs in the last third."""
+    return min(SOON, notice_period(lifetime) if needs_person else lifetime / 3)
+
+
+def is_ending(begin: datetime, end: datetime, now: datetime, *, needs_person: bool = False) -> bool:
+    """Tell whether a leaf with these dates has expired, or is reported as about to."""
+    return end - now < margin(end - begin, needs_person=needs_person)
 
 
 def is_blocking(finding: Finding) -> bool:

@@ -208,6 +208,10 @@ class CertificateFacts(Struct, frozen=True):
         """Whole days until it ends; negative once it has ended."""
         return (self.not_after - now) // timedelta(days=1)
 
+    def is_running_out(self, now: datetime) -> bool:
+        """Tell whether less than a third of its lifetime is left, so it is renewed."""
+        return self.not_after - now < (self.not_after - self.not_before) / 3
+
 
 def default_usages(key: KeyKind) -> tuple[KeyUsage, ...]:
     """RSA also needs key encipherment for TLS 1.2."""

@@ -8,7 +8,7 @@ from copy import replace
 
 from msgspec import Struct
 
-from etcdpilot.model.spec.given import GivenFiles, Signer
+from etcdpilot.model.spec.given import GivenFiles, Signer, secret_of
 
 
 class Issuer(Struct, frozen=True):
@@ -33,6 +33,11 @@ class Issuer(Struct, frozen=True):
     def signers(self) -> tuple[Signer, ...]:
         first = self.provided_authority
         return tuple(filter(None, (first, first and first.peers)))
+
+    @property
+    def needs_person(self) -> bool:
+        """Tell whether new certificates reach the members only when a person applies them."""
+        return self.provided_files is not None and not secret_of(self.provided_files.client_ca)
 
     def signer_of(self, authority: str) -> Signer | None:
         from etcdpilot.model.spec.certificates import PEER_AUTHORITY  # too slow for `status`

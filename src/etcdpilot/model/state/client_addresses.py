@@ -5,7 +5,7 @@ Its certificate cannot tell: one of another CA is just what the cluster refuses.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -50,3 +50,7 @@ class ClientAddresses(Struct, frozen=True):
             port in self.local_ports if is_own_machine(host) else (host, port) in self.places
             for host, port in map(place, endpoints)
         )
+
+    def may_serve(self, endpoints: Collection[str]) -> bool:
+        """Tell whether a program counts as a client. One whose endpoints are not known does."""
+        return not endpoints or self.are_among(endpoints)

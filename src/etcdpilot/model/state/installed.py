@@ -230,6 +230,13 @@ class InstalledMember:
         name = self.options.get(option, "")
         return name and posixpath.join(self.directory, name)
 
+    def content(self, option: str) -> bytes:
+        """Read the file that an option names. Empty if there is none, or it cannot be read."""
+        try:
+            return self.machine.read(self.path(option)) if self.path(option) else b""
+        except OSError:
+            return b""
+
     def urls(self, option: str) -> tuple[str, ...]:
         return tuple(filter(None, map(str.strip, self.options.get(option, "").split(","))))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 __lazy_modules__ = ["etcdpilot.model.spec.consumers"]
 
 import posixpath
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from copy import replace
 from datetime import datetime
 
@@ -42,13 +42,17 @@ class DatedCertificates(Struct, frozen=True):
         return self.periods[0][1]
 
 
+Content = Known[DatedCertificates] | Unknown
+MISSING = Unknown("It is missing.")
+
+
 class UsedCertificate(Struct, frozen=True):
     """One file. `content`: its certificates, never a key."""
 
     path: str
     purpose: Purpose | None  # None: the CAs that are trusted
     used_by: str
-    content: Known[DatedCertificates] | Unknown
+    content: Content
     is_vital: bool = True  # members or etcdpilot cannot connect without it
     key_mode: int | None = None  # of the file with its key, if that was read
     # Each of these files of CAs must accept it. Empty: none checks it, or that is not known.
@@ -61,14 +65,16 @@ class UsedCertificate(Struct, frozen=True):
     def of_consumer(
         path: str,
         program: str,
-        content: Known[DatedCertificates] | Unknown,
+        read: Callable[[str], Content],
         endpoints: tuple[str, ...] = (),
+        trusted: Sequence[str] = (),
     ) -> UsedCertificate:
-        """Describe the client certificate of a program that may use the cluster."""
-        file = UsedCertificate(path, Purpose.CLIENT, program, content, is_vital=False)
-        return replace(file, is_of_consumer=True, endpoints=endpoints)
+        """Describe the client certificate of a program, and the `trusted` files of its CAs."""
+        file = UsedCertificate(path, Purpose.CLIENT, program, read(path), is_vital=False)
+        file = replace(file, is_of_consumer=True, endpoints=endpoints)
+        return file.trusting({each: read(each) for each in trusted})
 
-    def trusting(self, files: Mapping[str, Known[DatedCertificates] | Unknown]) -> UsedCertificate:
+    def trusting(self, files: Mapping[str, Content]) -> UsedCertificate:
         """Add the files of CAs that the settings of this consumer name, by path. They count as one.
 
         A system has only some of the usual bundles, so one of these is enough.
@@ -81,6 +87,11 @@ class UsedCertificate(Struct, frozen=True):
         path = unread[0] if unread else ", ".join(read)
         content = files[path] if unread else Known(DatedCertificates.joined(read.values()))
         return replace(self, trusts=UsedCertificate(path, None, self.used_by, content, False))
+
+    @property
+    def pem(self) -> bytes:
+        """Return its certificates, or nothing if the file could not be read."""
+        return self.content.value.pem if isinstance(self.content, Known) else b""
 
     def has_expired(self, now: datetime) -> bool:
         """Whether the first certificate has."""

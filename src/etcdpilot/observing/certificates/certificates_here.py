@@ -11,6 +11,7 @@ __lazy_modules__ = [
 import os
 from collections.abc import Collection, Iterator, Sequence
 from copy import replace
+from functools import partial
 from pathlib import Path
 
 from msgspec import Struct
@@ -24,11 +25,9 @@ from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
-from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate, named_files
+from etcdpilot.model.state.used_certificates import MISSING, Content, UsedCertificate, named_files
 from etcdpilot.observing.installed.consumers import consumers_in, files_on
 from etcdpilot.observing.installed.dated_certificates import certificates_in
-
-MISSING = Unknown("It is missing.")
 
 
 class CertificatesHere(Struct, frozen=True):
@@ -118,30 +117,28 @@ def of_member(
 
 def of_api_server(etcd: InstalledMember, kubeadm_directory: str) -> Iterator[UsedCertificate]:
     """Read the certificate that the manager of this member has issued for its API server."""
+    reader = partial(read, etcd.machine)
     if name := etcd.manager.client_certificate:
         path = os.path.normpath(f"{etcd.path('trusted-ca-file')}/../{name}")
-        yield UsedCertificate.of_consumer(path, "kube-apiserver", read(etcd.machine, path))
+        yield UsedCertificate.of_consumer(path, "kube-apiserver", reader)
     path = f"{kubeadm_directory}/{kubeadm.API_SERVER}"
-    if kubeadm_directory and (content := read(etcd.machine, path)) is not MISSING:
-        yield UsedCertificate.of_consumer(path, "kube-apiserver", content)
-
-
-def of_consumers_here(listed: Collection[str] = ()) -> Iterator[UsedCertificate]:
-    """Except those with the `listed` files of settings."""
-    return of_consumers_on(LocalMachine(), listed)
+    if kubeadm_directory and reader(path) is not MISSING:
+        yield UsedCertificate.of_consumer(path, "kube-apiserver", reader)
 
 
 def of_consumers_on(
     machine: MachineAccess, listed: Collection[str] = ()
 ) -> Iterator[UsedCertificate]:
-    for consumer in consumers_in(machine.name, files_on(machine)):
-        if (path := consumer.certificate) and consumer.file not in listed:
-            content = read(machine, path)
-            file = UsedCertificate.of_consumer(path, consumer.program, content, consumer.endpoints)
-            yield file.trusting({each: read(machine, each) for each in consumer.authorities})
+    """Read those of the programs on a machine, except with the `listed` files of settings."""
+    reader = partial(read, machine)
+    for user in consumers_in(machine.name, files_on(machine)):
+        if user.certificate and user.file not in listed:
+            yield UsedCertificate.of_consumer(
+                user.certificate, user.program, reader, user.endpoints, user.authorities
+            )
 
 
-def read(machine: MachineAccess, path: str) -> Known[DatedCertificates] | Unknown:
+def read(machine: MachineAccess, path: str) -> Content:
     try:
         return certificates_in(machine.read(path))
     except FileNotFoundError:

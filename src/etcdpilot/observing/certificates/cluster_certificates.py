@@ -10,8 +10,8 @@ from datetime import datetime
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.transport.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
@@ -28,11 +28,10 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.reports.certificate_rows import (
     CONTROLLER,
-    SOON,
     CertificateReport,
     CertificateRow,
     is_blocking,
-    notice_period,
+    is_ending,
 )
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -41,32 +40,41 @@ from etcdpilot.model.state.client_addresses import ClientAddresses
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.observing.certificates.certificates_here import of_consumers_here
+from etcdpilot.observing.certificates.certificates_here import of_consumers_on
 from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
     of_listed_consumer,
 )
-from etcdpilot.observing.certificates.consumer_trust import Served, collect_trust
+from etcdpilot.observing.certificates.consumer_checks import (
+    collect_consumers,
+    collect_dates,
+    collect_trust,
+)
 from etcdpilot.observing.certificates.host_certificates import CertificateInput, collect_host
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
-from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used
+from etcdpilot.observing.certificates.port_certificates import (
+    collect_port,
+    parse_chains,
+    server_names,
+)
+from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
     CollectedCertificate,
     judge_certificates,
 )
-from etcdpilot.observing.installed.dated_certificates import certificates_in
+from etcdpilot.observing.installed.dated_certificates import content_of
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.membership import membership
-from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
-from etcdpilot.observing.probes.served_certificates import PORTS
-from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches, read_certificate
+from etcdpilot.observing.probes.served_certificates import chains_at, ports_of_cluster
+from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches
 from etcdpilot.pki.checks import CertificateContext, end_text
 from etcdpilot.pki.remedies import issue_again
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, SEEN_CERTIFICATES
 
+PORT_SECONDS = 3.0
 BESIDE = "also trusted during the rotation"
 
 
@@ -80,32 +88,28 @@ async def look_at_certificates(
     looking: Awaitable[Hosts] | None = None,
 ) -> CertificateReport:
     """Collect all certificates and judge them. `looking` is a look at the hosts under way."""
-    trusted = anchors(state, recorded)
+    has_certificates = wanted.encrypted and (recorded.authorities or connection.credentials)
+    ports = tuple(ports_of_cluster(wanted, connection)) if has_certificates else ()
     files = {member.name: certificate_files(wanted, member) for member in wanted.members}
     consumers = wanted.consumers if wanted.encrypted and recorded.formed else ()
     looked, chains, of_consumers = await asyncio.gather(
         looking or look_at_hosts(wanted, files, hosts),
-        look_at_listeners(wanted, connection, trusted),
+        chains_at(ports, None, PORT_SECONDS),  # peers have another CA than our certificate
         asyncio.gather(*map(of_listed_consumer, consumers)),
     )
-    shown = {place: read_certificate(chain[0]) for place, chain in chains.items()}
-    served = {name: x for (name, purpose), x in chains.items() if purpose == Purpose.SERVER.value}
-    inputs = CertificateInput(wanted, state, recorded, now, shown)
+    served, _ = parse_chains(chains)  # the row of its file says that a port has not confirmed it
+    inputs = CertificateInput(wanted, state, recorded, now, served)
     collected: list[Collected] = [*collect_controller(inputs)] if wanted.encrypted else []
     for name, host in looked:
-        if isinstance(host, Known):
-            collected += collect_host(wanted.member(name), host.value, inputs)
-        else:
-            collected.append((name, host.why))
         if isinstance(host, Unknown):
-            collected += collect_absent(name, inputs)
-        elif isinstance(host.value.original, Unknown):
-            collected += collect_shown(name, inputs)
+            collected += ((name, host.why), *collect_absent(name, inputs))
+            continue
+        collected += collect_host(wanted.member(name), host.value, inputs)
     client_cas = client_cas_on(looked, wanted)
     for consumer, file in zip(consumers, of_consumers, strict=True):
-        collected += collect_listed_consumer(consumer, file, client_cas, served, inputs)
+        collected += collect_listed_consumer(consumer, file, client_cas, inputs)
     if wanted.encrypted and not wanted.tls.issuer.renews_on_hosts:  # theirs are among the files
-        collected += await collect_unlisted_consumers(looked, hosts, client_cas, served, inputs)
+        collected += await collect_unlisted_consumers(looked, hosts, client_cas, inputs)
     report = judge_certificates(wanted.name, collected, now)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
     if wanted.tls.issuer.signers and recorded.rotation is None:
@@ -113,25 +117,13 @@ async def look_at_certificates(
     return replace(report, rows=with_ages(rows), rotation=recorded.rotation)
 
 
-def collect_shown(member: str, inputs: CertificateInput) -> Iterator[CollectedCertificate]:
-    """Collect what the ports show, for a member whose files cannot be read."""
-    for purpose, port in PORTS.items():
-        if facts := inputs.shown.get((member, purpose.value)):
-            use = CertificateContext(f"{member} {port}", inputs.issuer, purpose)
-            leaf = CollectedCertificate(member, port, purpose.value, "the listener", facts, use=use)
-            title = f"The certificate of its {port}"
-            yield replace(leaf, shown=True, title=title, rules=(CERTIFICATE_EXPIRY,))
-
-
 def collect_absent(member: str, inputs: CertificateInput) -> list[CollectedCertificate]:
     """Collect what is known of a member whose host is unreachable, and so gets no renewal."""
-    remedy = once_reachable(member, inputs)
-    shown = [
-        replace(each, use=replace(each.use, needs_person=True), amend=lambda x: x.reworded(remedy))
-        for each in collect_shown(member, inputs)
-        if each.use
-    ]
-    return shown or list(collect_last_seen(member, inputs))
+    remedy, rows = once_reachable(member, inputs), []
+    for served in inputs.served_by(member):
+        row = collect_port(served, inputs.issuer).knowing(needs_person=True)
+        rows.append(replace(row, amend=lambda finding: finding.reworded(remedy)))
+    return rows or list(collect_last_seen(member, inputs))
 
 
 def collect_last_seen(place: str, inputs: CertificateInput) -> Iterator[CollectedCertificate]:
@@ -140,7 +132,7 @@ def collect_last_seen(place: str, inputs: CertificateInput) -> Iterator[Collecte
     if seen is None or not inputs.wanted.encrypted:
         return
     row = CollectedCertificate(place, seen.path, seen.purpose, "", None, seen.not_after)
-    if seen.not_after - inputs.now < min(SOON, notice_period(seen.not_after - seen.not_before)):
+    if is_ending(seen.not_before, seen.not_after, inputs.now, needs_person=True):
         what = end_text(seen.not_after, inputs.now)
         why = "This is the date that was last seen. The file can be neither read nor renewed now."
         remedy = once_reachable(place, inputs)
@@ -169,8 +161,9 @@ def client_cas_on(looked: Hosts, wanted: ClusterSpec) -> tuple[bytes, ...]:
     for name, host in known_values(looked).items():
         if isinstance(host.original, Known):
             contents += [each.content for each in host.original.value if each.purpose is None][:1]
-        elif file := host.file(wanted.certificate_paths(wanted.member(name)).client_ca):
-            contents.append(certificates_in(file.text.encode(errors="surrogateescape")))
+        else:
+            path = wanted.certificate_paths(wanted.member(name)).client_ca
+            contents.append(content_of(host.files, path))
     joined = b"".join(dict.fromkeys(each.value.pem for each in contents if isinstance(each, Known)))
     return (joined,) if joined else ()
 
@@ -185,36 +178,32 @@ def addresses_from(host: str, inputs: CertificateInput) -> ClientAddresses:
         is_here = not (host or wanted.abilities.has_separate_machines)
         if is_here or host in (member.host, *member.addresses):
             local += member.listen_client_urls
-    servers = (x for (_, purpose), x in inputs.shown.items() if purpose == Purpose.SERVER.value)
-    names = [*wanted.tls.extra_names, *(name for each in servers for name in each.hosts)]
-    return ClientAddresses.of(urls, local, names)
+    return ClientAddresses.of(urls, local, (*wanted.tls.extra_names, *server_names(inputs.served)))
 
 
 def collect_listed_consumer(
     consumer: ConsumerSpec,
     file: UsedCertificate | Unknown,
     client_cas: tuple[bytes, ...],
-    served: Served,
     inputs: CertificateInput,
 ) -> list[Collected]:
     """Collect its certificate. While its settings name another cluster, only the dates count."""
     if isinstance(file, Unknown):
         return [(consumer.title, file.why), *collect_last_seen(consumer.title, inputs)]
     remedy = issue_again(inputs.issuer, ailment=DRIFT) if inputs.wanted.issues_certificates else ""
-    is_ours = not file.endpoints or addresses_from(consumer.host, inputs).are_among(file.endpoints)
-    file = replace(file, authorities=client_cas if is_ours else (), is_of_consumer=is_ours)
-    collected = list(collect_used(consumer.title, (file,), remedy=remedy))
-    if is_ours:
-        trusting = DRIFT.fix("Give it the CA") if inputs.wanted.issues_certificates else ""
-        collected += collect_trust(consumer.title, file, served, trusting)
-    return collected
+    if not addresses_from(consumer.host, inputs).may_serve(file.endpoints):
+        return list(collect_dates(consumer.title, file, remedy))
+    trusting = DRIFT.fix("Give it the CA") if inputs.wanted.issues_certificates else ""
+    return [
+        *collect_used(consumer.title, (replace(file, authorities=client_cas),), remedy=remedy),
+        *collect_trust(consumer.title, file, inputs.served, trusting),
+    ]
 
 
 async def collect_unlisted_consumers(
     looked: Hosts,
     hosts: ClusterHosts,
     client_cas: tuple[bytes, ...],
-    served: Served,
     inputs: CertificateInput,
 ) -> list[Collected]:
     """Collect those of programs that are found on the hosts of members, or on this machine."""
@@ -231,7 +220,7 @@ async def collect_unlisted_consumers(
     reached = known_values(looked)
     found = await asyncio.gather(*(beside(wanted.member(name), reached[name]) for name in reached))
     places = dict(zip(reached, found, strict=True))
-    places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))
+    places[THIS_MACHINE] = list(of_consumers_on(LocalMachine(), listed_on("")))
     remedy: Advice | Fix = ""
     if wanted.issues_certificates:
         remedy = DRIFT.fix("List its client under `consumers` in the cluster file, and renew it")
@@ -239,10 +228,7 @@ async def collect_unlisted_consumers(
     for place, files in places.items():
         addresses = addresses_from(wanted.member(place).host if place in reached else "", inputs)
         checked = (replace(file, authorities=client_cas) for file in files)
-        collected += collect_consumers(place, checked, addresses, remedy=remedy)
-        for file in files:
-            if addresses.are_among(file.endpoints):
-                collected += collect_trust(place, file, served)
+        collected += collect_consumers(place, checked, addresses, inputs.served, remedy)
     return collected
 
 
@@ -299,14 +285,6 @@ def with_ages(rows: list[CertificateRow]) -> tuple[CertificateRow, ...]:
     )
 
 
-def anchors(state: StateFolder, recorded: RecordedState) -> bytes:
-    """The authorities that may have signed the certificates of the members; empty if none is
-    known."""
-    texts = [each.certificate for each in (*recorded.authorities, *recorded.beside)]
-    given = "" if texts else (state.read(CLIENT_CA) or b"").decode()
-    return "".join((*texts, given)).encode()
-
-
 def collect_controller(inputs: CertificateInput) -> Iterator[CollectedCertificate]:
     rotation, signing, other = inputs.recorded.rotation, "", ""
     if rotation is not None:
@@ -333,18 +311,15 @@ def collect_authority(
 
 
 def collect_operator(facts: CertificateFacts, inputs: CertificateInput) -> CollectedCertificate:
-    pair = inputs.state.operator()
-    given = None if inputs.wanted.tls.issuer.issues_here else inputs.state.read(CLIENT_CA)
+    pair, issuer = inputs.state.operator(), inputs.wanted.tls.issuer
+    given = None if issuer.issues_here else inputs.state.read(CLIENT_CA)
     trusted = given or inputs.trusted(client_authority(inputs.wanted))
     way_up = chain_or_nothing(pair.certificate.encode(), trusted) if pair else ()
-    use = CertificateContext(
-        f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up
+    own = CollectedCertificate.at(
+        CONTROLLER, "client.crt", "etcdpilot itself", facts, inputs.issuer, Purpose.CLIENT
     )
-    use = replace(use, needs_person=inputs.needs_person)
-    own = CollectedCertificate(
-        CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts, use=use
-    )
-    return replace(own, key_matches=operator_key_matches(inputs))
+    own = own.knowing(chain=way_up, needs_person=issuer.needs_person)
+    return replace(own, purpose="operator", key_matches=operator_key_matches(inputs))
 
 
 def operator_key_matches(inputs: CertificateInput) -> bool:
@@ -353,32 +328,3 @@ def operator_key_matches(inputs: CertificateInput) -> bool:
         return pair is not None and key_matches(pair.key.encode(), pair.certificate.encode())
     except SpecError:
         return False
-
-
-async def look_at_listeners(
-    wanted: ClusterSpec, connection: ClusterConnection, trusted: bytes
-) -> dict[tuple[str, str], tuple[bytes, ...]]:
-    """What each listener shows to a client without a certificate. Listeners that
-    cannot be reached are left out."""
-    if not wanted.encrypted or not trusted:
-        return {}
-    targets: dict[tuple[str, str], HandshakeTarget] = {}
-    for member in wanted.members:
-        endpoint = connection.endpoints[member.name]
-        name = endpoint.name or endpoint.host
-        targets[member.name, Purpose.SERVER.value] = HandshakeTarget(
-            f"https://{endpoint.address}", trusted, server_name=name
-        )
-        peer = HandshakeTarget(member.advertise_peer_urls[0], trusted)
-        if peer.encrypted:
-            targets[member.name, Purpose.PEER.value] = peer
-    chains = await asyncio.gather(*map(chain_in_time, targets.values()))
-    shown = zip(targets, chains, strict=True)
-    return {place: chain for place, chain in shown if chain}
-
-
-async def chain_in_time(target: HandshakeTarget) -> tuple[bytes, ...]:
-    try:
-        return await asyncio.wait_for(served_chain(target), 3.0 + opening_seconds())
-    except TimeoutError:
-        return ()

@@ -3,18 +3,19 @@ those that are found on the hosts of members or on this machine."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.used_certificates import DatedCertificates, UsedCertificate
+from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.installed.consumers import apisix_authorities, consumers_in
-from etcdpilot.observing.installed.dated_certificates import certificates_in
+from etcdpilot.observing.installed.dated_certificates import content_of
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 from etcdpilot.rendering.consumer_settings import read_settings
 
@@ -30,22 +31,24 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
     paths = (*filter(None, [consumer.file]), usual, usual_ca)
     if consumer.file.startswith("/etc/kubernetes/"):
         paths += (LIKELY,)
+    path = usual
+    trusted: Sequence[str] = (usual_ca,)
     try:
         if consumer.secret is not None:
             from etcdpilot.observing.installed.consumer_files import look_at_secret
 
             files = (await look_at_secret(consumer)).files
-            return of_client(usual, consumer.program.value, files, trusted=(usual_ca,))
-        async with open_consumer(consumer) as host:
-            files = await host.look(paths, paths)
-            path = next(iter(named_paths(consumer, files)[1:]), usual)
-            trusted = trusted_paths(consumer, files)
-            if more := tuple(each for each in (path, *trusted) if each not in paths):
-                files = (*files, *await host.look(more, more))
+        else:
+            async with open_consumer(consumer) as host:
+                files = await host.look(paths, paths)
+                path = next(iter(named_paths(consumer, files)[1:]), usual)
+                trusted = trusted_paths(consumer, files)
+                if more := tuple(each for each in (path, *trusted) if each not in paths):
+                    files = (*files, *await host.look(more, more))
     except (HostFailed, Refused) as error:
         return Unknown(error.summary)
-    endpoints = named_endpoints(consumer, files)
-    return of_client(path, consumer.program.value, files, endpoints, trusted)
+    read, endpoints = partial(content_of, files), named_endpoints(consumer, files)
+    return UsedCertificate.of_consumer(path, consumer.program.value, read, endpoints, trusted)
 
 
 def trusted_paths(consumer: ConsumerSpec, files: Sequence[FileObservation]) -> tuple[str, ...]:
@@ -80,26 +83,8 @@ async def of_consumers_beside(
     except HostFailed as error:
         why = Unknown(error.what)
         return [UsedCertificate(path, Purpose.CLIENT, x.program, why) for path, x in users.items()]
+    read = partial(content_of, files)
     return [
-        of_client(path, user.program, files, user.endpoints, user.authorities)
+        UsedCertificate.of_consumer(path, user.program, read, user.endpoints, user.authorities)
         for path, user in users.items()
     ]
-
-
-def of_client(
-    path: str,
-    program: str,
-    files: Sequence[FileObservation],
-    endpoints: tuple[str, ...] = (),
-    trusted: Sequence[str] = (),
-) -> UsedCertificate:
-    """`trusted` has the paths of its CAs, if they are known."""
-    client = UsedCertificate.of_consumer(path, program, content_of(path, files), endpoints)
-    return client.trusting({each: content_of(each, files) for each in trusted})
-
-
-def content_of(path: str, files: Iterable[FileObservation]) -> Known[DatedCertificates] | Unknown:
-    text = next((file.text for file in files if file.path == path), None)
-    if text is None:
-        return Unknown("It is missing.")
-    return certificates_in(text.encode(errors="surrogateescape"))

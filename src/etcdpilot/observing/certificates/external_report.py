@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 from datetime import datetime
@@ -12,36 +11,34 @@ from etcdpilot.etcd.transport.auto_tls import IN_DATA_DIRECTORY, is_for_every_ad
 from etcdpilot.model.addresses import THIS_MACHINE, is_own_machine
 from etcdpilot.model.advice import Act, Advice, Remedy, instruct
 from etcdpilot.model.code_names import (
-    BAD_TLS_FILE,
     CERTIFICATE_EXPIRY,
-    CLIENT_KEY_USAGE_MISSING,
     NAME_NOT_IN_CERTIFICATE,
     UNTRUSTED_CERTIFICATE,
 )
-from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.client_addresses import ClientAddresses, place
 from etcdpilot.observing.certificates.certificates_here import CertificatesHere
-from etcdpilot.observing.certificates.consumer_trust import collect_trust
-from etcdpilot.observing.certificates.used_certificates import collect_consumers, collect_used
+from etcdpilot.observing.certificates.consumer_checks import collect_consumers, collect_trust
+from etcdpilot.observing.certificates.port_certificates import (
+    Served,
+    ServedCertificate,
+    collect_port,
+    parse_chains,
+    server_names,
+    to_clients,
+)
+from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import (
     Collected,
-    CollectedCertificate,
     judge_certificates,
 )
-from etcdpilot.observing.probes.served_certificates import PORTS, Chain, MemberPort
-from etcdpilot.pki.certificate_parser import chain as path_up
-from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.pki.checks import CertificateContext
+from etcdpilot.observing.probes.served_certificates import Chain, MemberPort
+from etcdpilot.pki.certificate_parser import chain_or_nothing
 from etcdpilot.pki.remedies import IssuedBy
 
-# Members check these themselves, but say only that they refuse a certificate.
-OF_CLIENTS = (CERTIFICATE_EXPIRY, CLIENT_KEY_USAGE_MISSING)
-OF_FILES = (*OF_CLIENTS, BAD_TLS_FILE)
 OF_AUTO_TLS = (CERTIFICATE_EXPIRY, NAME_NOT_IN_CERTIFICATE, UNTRUSTED_CERTIFICATE)
 RENEW_AUTO_TLS = instruct(
     "It is from auto-tls. Rename fixtures/client in the data directory, and restart the member. "
@@ -67,46 +64,34 @@ def external_report(
 ) -> CertificateReport:
     """Report files before ports, because they say best what to renew."""
     renewal = next((here.renewal for here in machines if here.renewal), "")
-    served = [collect_served(port, chain, trusted, renewal) for port, chain in chains.items()]
+    served, unseen = parse_chains(chains)
     served = without_automatic_peers(served)
-    shown = [each.facts for each in served if isinstance(each, CollectedCertificate) and each.facts]
-    servers = (x for x in served if isinstance(x, CollectedCertificate) and x.purpose == "server")
-    names = [name for each in servers if each.facts for name in each.facts.hosts]
-    of_servers = {
-        port.member: chain.value
-        for port, chain in chains.items()
-        if port.purpose is Purpose.SERVER and isinstance(chain, Known)
-    }
-    files: list[Collected] = []
+    collected: list[Collected] = []
     for here in machines:
         local = here.client_urls
         if here.place == THIS_MACHINE:
             local += tuple(url for url in client_urls if is_own_machine(place(url)[0]))
-        addresses = ClientAddresses.of(client_urls, local, names)
-        files += collect_machine(here, shown, addresses)
-        for client in here.of_consumers:
-            if addresses.are_among(client.endpoints):
-                files += collect_trust(here.place, client, of_servers)
-    report = judge_certificates(name, (*files, *served), now)
+        addresses = ClientAddresses.of(client_urls, local, server_names(served))
+        collected += collect_machine(here, served, addresses)
+    collected += (collect_served(each, trusted, renewal) for each in served)
+    report = judge_certificates(name, (*collected, *unseen), now)
     for here in machines:
         if here.kubeadm_directory:
             report = with_kubeadm_remedy(report, here)
     return report
 
 
-def without_automatic_peers(served: list[Collected]) -> list[Collected]:
+def without_automatic_peers(served: Served) -> Served:
     """If all members have `peer-auto-tls`, none verifies the certificates of the others."""
-    peers = [x for x in served if isinstance(x, CollectedCertificate) and x.purpose == "peer"]
-    if all(each.facts and each.facts.is_of_auto_tls for each in peers):
-        return [each for each in served if each not in peers]
-    return served
+    peers = [each for each in served if each.port.purpose is Purpose.PEER]
+    return to_clients(served) if all(each.leaf.is_of_auto_tls for each in peers) else served
 
 
 def collect_machine(
-    here: CertificatesHere, shown: Sequence[CertificateFacts], addresses: ClientAddresses
+    here: CertificatesHere, served: Served, addresses: ClientAddresses
 ) -> Iterator[Collected]:
     """Collect each file of a machine once. One that a consumer shares counts as its own."""
-    used = [x for x in here.of_consumers if not x.endpoints or addresses.are_among(x.endpoints)]
+    used = [x for x in here.of_consumers if addresses.may_serve(x.endpoints)]
     files = {(file.path, file.purpose): file for file in reversed(here.files)}
     once = [file for file in here.files if files[file.path, file.purpose] is file]
     shared = {(x.path, x.purpose): x for x in used if (x.path, x.purpose) in files}
@@ -114,36 +99,28 @@ def collect_machine(
         replace(shared.get((x.path, x.purpose), x), is_vital=x.is_vital, key_mode=x.key_mode)
         for x in once
     ]
-    yield from collect_used(here.place, once, rules=OF_FILES, shown=shown, remedy=here.renewal)
+    shown = [each.leaf for each in served]
+    yield from collect_used(here.place, once, shown=shown, remedy=here.renewal)
+    for file in shared.values():
+        yield from collect_trust(here.place, file, served)
     others = [file for file in here.of_consumers if (file.path, file.purpose) not in files]
     remedy = here.renewal or ISSUE_FOR_CONSUMER
-    yield from collect_consumers(here.place, others, addresses, rules=OF_FILES, remedy=remedy)
+    yield from collect_consumers(here.place, others, addresses, served, remedy)
     for file in used:
         if not (file.authorities or here.client_urls):
             yield here.place, f"{file.path}: the CA that must accept it is read only with --host"
 
 
-def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advice) -> Collected:
-    url, name = str(port.endpoint), f"its {PORTS[port.purpose]}"
-    if isinstance(chain, Unknown):
-        return port.member, f"{name} {chain.why} ({url})"
-    text = "".join(map(ssl.DER_cert_to_PEM_cert, chain.value)).encode()
-    try:
-        leaf = read_certificate(text)
-        way_up = path_up(text, trusted) if trusted and port.purpose is Purpose.SERVER else None
-    except SpecError:
-        return port.member, f"{name} shows a damaged certificate ({url})"
-    where = f"{port.member} {url}"
-    hosts = () if is_for_every_address(text) else port.hosts
-    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, hosts, chain=way_up)
-    served = CollectedCertificate(
-        port.member, url, port.purpose.value, "the listener", leaf, use=use
-    )
-    rules: tuple[str, ...] | None = (CERTIFICATE_EXPIRY,) if port.is_guessed else None
-    if leaf.is_of_auto_tls and port.purpose is Purpose.SERVER:
+def collect_served(served: ServedCertificate, trusted: bytes, remedy: Advice) -> Collected:
+    """Apply all rules, because the file of this certificate may be out of reach."""
+    port, is_server = served.port, served.port.purpose is Purpose.SERVER
+    way_up = chain_or_nothing(served.pem, trusted) if trusted and is_server else None
+    hosts = () if is_for_every_address(served.pem) else port.hosts
+    row = collect_port(served, IssuedBy.OTHER).knowing(addresses=hosts, chain=way_up)
+    rules = row.rules if port.is_guessed else None
+    if served.leaf.is_of_auto_tls and is_server:
         rules, remedy = OF_AUTO_TLS, RENEW_AUTO_TLS if way_up else TRUST_AUTO_TLS
-    amend = partial(as_served, leaf=leaf)
-    return replace(served, shown=True, title=port.title, rules=rules, amend=amend, remedy=remedy)
+    return replace(row, rules=rules, amend=partial(as_served, leaf=served.leaf), remedy=remedy)
 
 
 def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:

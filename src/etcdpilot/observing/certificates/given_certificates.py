@@ -10,6 +10,8 @@ from copy import replace
 from datetime import datetime
 from pathlib import Path
 
+from msgspec import Struct
+
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
@@ -85,7 +87,9 @@ def is_copy(path: Path, file: ProvidedFile, observed: GivenObservation) -> bool:
 def look_at_given(
     wanted: ClusterSpec, given: GivenFiles, root: Path, now: datetime
 ) -> GivenObservation:
-    paths = (path for use in uses(wanted, given) for path in use.files)
+    paths = (
+        path for use in uses(wanted, given) for path in (use.certificate, use.key, use.authority)
+    )
     texts = {path: read(root / path) for path in dict.fromkeys(paths)}
     own_files = (path for path in texts if not (is_imported(path) or secret_of(path)))
     return replace(
@@ -115,36 +119,31 @@ def clean_digests(
             yield path, digest(render(text))
 
 
-class PairUse:
-    """What a certificate is used for: its files, the authority to check it with, and its names."""
+class PairUse(Struct, frozen=True):
+    """One use of a certificate: its files, and the file of the CAs that must accept it."""
 
-    def __init__(
-        self, owner: str, purpose: Purpose, files: tuple[str, str, str], wanted: ClusterSpec
-    ) -> None:
-        self.owner, self.purpose = owner, purpose
-        self.certificate, self.key, self.authority = self.files = files
-        self.addresses: tuple[str, ...] = ()
-        self.nearby: tuple[str, ...] = ()
-        self.sources: tuple[str, ...] = ()
-        self.common_name = ""
-        if purpose is not Purpose.CLIENT:
-            self.ask_for_names(wanted, wanted.member(owner))
+    owner: str
+    purpose: Purpose
+    certificate: str
+    key: str
+    authority: str
+    context: CertificateContext
 
-    def ask_for_names(self, wanted: ClusterSpec, member: MemberSpec) -> None:
-        peer = self.purpose is Purpose.PEER
-        advertised = member.advertise_peer_urls if peer else member.advertise_client_urls
-        listening = member.listen_peer_urls if peer else member.listen_client_urls
-        extra = (*wanted.tls.extra_names, *member.extra_names)
-        self.addresses = tuple(dict.fromkeys((*map(host_part, advertised), *extra)))
-        bound = (host_part(url) for url in listening if url.startswith("https://"))
-        self.nearby = tuple(
-            dict.fromkeys(
-                host for host in bound if host not in self.addresses and not is_wildcard(host)
-            )
-        )
-        if peer:
-            self.sources = tuple(host for host in self.addresses if is_address(host))
-            self.common_name = tls_options(wanted, member).get("peer-cert-allowed-cn", "")
+
+def context_of(wanted: ClusterSpec, member: MemberSpec, purpose: Purpose) -> CertificateContext:
+    """Describe the names that a member's certificate needs."""
+    is_peer = purpose is Purpose.PEER
+    advertised = member.advertise_peer_urls if is_peer else member.advertise_client_urls
+    listening = member.listen_peer_urls if is_peer else member.listen_client_urls
+    extra = (*wanted.tls.extra_names, *member.extra_names)
+    addresses = tuple(dict.fromkeys((*map(host_part, advertised), *extra)))
+    bound = dict.fromkeys(host_part(url) for url in listening if url.startswith("https://"))
+    nearby = tuple(host for host in bound if host not in addresses and not is_wildcard(host))
+    context = CertificateContext("", IssuedBy.USER, purpose, addresses, nearby)
+    if not is_peer:
+        return context
+    common_name = tls_options(wanted, member).get("peer-cert-allowed-cn", "")
+    return replace(context, common_name=common_name, sources=tuple(filter(is_address, addresses)))
 
 
 def uses(wanted: ClusterSpec, given: GivenFiles) -> Iterator[PairUse]:
@@ -159,9 +158,10 @@ def uses(wanted: ClusterSpec, given: GivenFiles) -> Iterator[PairUse]:
                 given.of(f"{role}_key", member.name),
                 given.of(authority),
             )
-            yield PairUse(member.name, purpose, files, wanted)
+            yield PairUse(member.name, purpose, *files, context_of(wanted, member, purpose))
     operator = (given.of("operator_cert"), given.of("operator_key"), given.of("client_ca"))
-    yield PairUse(OPERATOR_PAIR, Purpose.CLIENT, operator, wanted)
+    context = CertificateContext("", IssuedBy.USER, Purpose.CLIENT)
+    yield PairUse(OPERATOR_PAIR, Purpose.CLIENT, *operator, context)
 
 
 Texts = dict[str, bytes | None]
@@ -169,7 +169,8 @@ Texts = dict[str, bytes | None]
 
 def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> GivenPair:
     def pair(facts: CertificateFacts | None, *findings: Finding) -> GivenPair:
-        return GivenPair(use.owner, use.purpose, use.certificate, facts, findings, use.addresses)
+        hosts = use.context.addresses
+        return GivenPair(use.owner, use.purpose, use.certificate, facts, findings, hosts)
 
     text, trusted = texts[use.certificate], texts[use.authority]
     if text is None:
@@ -183,23 +184,9 @@ def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> Given
     with suppress(SpecError):  # `authority_findings` names that file
         way_up = chain(text, trusted) if trusted is not None else None
     public_key, key_findings = look_at_key(use.key, texts[use.key])
-    judged = check_certificate(
-        facts,
-        CertificateContext(
-            where=use.certificate,
-            issuer=IssuedBy.USER,
-            purpose=use.purpose,
-            addresses=use.addresses,
-            nearby=use.nearby,
-            common_name=use.common_name,
-            sources=use.sources,
-            chain=way_up,
-            key=public_key,
-            key_mode=mode_of(root / use.key),
-        ),
-        now,
-    )
-    return pair(facts, *key_findings, *judged)
+    context = replace(use.context, where=use.certificate, chain=way_up)
+    context = replace(context, key=public_key, key_mode=mode_of(root / use.key))
+    return pair(facts, *key_findings, *check_certificate(facts, context, now))
 
 
 def look_at_key(path: str, text: bytes | None) -> tuple[str | None, tuple[Finding, ...]]:
@@ -233,24 +220,18 @@ def look_at_authorities(path: str, text: bytes | None, now: datetime) -> SignerO
 
 def unreadable(path: str, why: str | None) -> Finding:
     """Report a file that cannot be used. `why` is None if it is missing."""
-    what = "cannot be used"
+    what = "is missing" if why is None else "cannot be used"
+    remedy = "Replace the file, or correct its path in the cluster file."
     if secret_of(path):
-        where = source_name(path)
         remedy = (
             "Create a Certificate of cert-manager with this secretName, or correct tls.secrets."
         )
-        what, why = ("is missing", "") if why is None else (what, why)
-        return Finding(
-            UNUSABLE_GIVEN_CERTIFICATE, Severity.ERROR, where, what, why, remedy, stops=True
-        )
-    if why is None:
-        what = "has not been imported" if is_imported(path) else "is missing"
+    elif is_imported(path):
+        what, why = "has not been imported" if why is None else what, ""
+    elif why is None:
         why = MISSING
-    reason = "" if is_imported(path) else why
-    remedy = "Replace the file, or correct its path in the cluster file."
-    return Finding(
-        UNUSABLE_GIVEN_CERTIFICATE, Severity.ERROR, path, what, reason, remedy, stops=True
-    )
+    finding = Finding.error(UNUSABLE_GIVEN_CERTIFICATE, source_name(path), what, why or "", remedy)
+    return replace(finding, stops=True)
 
 
 def is_imported(path: str) -> bool:

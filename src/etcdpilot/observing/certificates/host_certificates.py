@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA
+from etcdpilot.model.code_names import SAME_SUBJECT_AS_CA
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.facts import DRIFT, LOCKED_OUT, ORIGINAL_FILES, Fix
 from etcdpilot.model.findings import Finding, Severity
@@ -25,14 +25,13 @@ from etcdpilot.model.spec.files import (
     LeafKey,
     ProvidedFile,
 )
-from etcdpilot.model.spec.given import secret_of
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.observing.certificates.used_certificates import collect_used
+from etcdpilot.observing.certificates.port_certificates import Served, collect_port
+from etcdpilot.observing.certificates.used_certificates import OF_FILES, collect_used
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain_or_nothing, read_certificates
-from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import IssuedBy, issue_again
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
@@ -42,7 +41,6 @@ from etcdpilot.rendering.certificate_files import (
 from etcdpilot.state.directory import StateFolder
 
 PURPOSES = {"server_cert": Purpose.SERVER, "peer_cert": Purpose.PEER}
-Shown = dict[tuple[str, str], CertificateFacts]  # what listeners show, by member and purpose
 
 
 class CertificateInput(Struct, frozen=True):
@@ -50,7 +48,7 @@ class CertificateInput(Struct, frozen=True):
     state: StateFolder
     recorded: RecordedState
     now: datetime
-    shown: Shown
+    served: Served
 
     @property
     def issuer(self) -> IssuedBy:
@@ -60,21 +58,11 @@ class CertificateInput(Struct, frozen=True):
             return IssuedBy.KUBEADM
         return IssuedBy.of(self.wanted.tls.issuer.issues_here)
 
-    @property
-    def needs_person(self) -> bool:
-        """Tell whether new certificates reach the members only when a person applies them."""
-        given = self.wanted.tls.issuer.provided_files
-        return given is not None and not secret_of(given.client_ca)
-
     def trusted(self, name: str) -> bytes:
         return "".join(each.certificate for each in self.recorded.trusted(name)).encode()
 
-    def is_shown(self, certificate: CollectedCertificate) -> bool | None:
-        """Tell whether its listener shows it, or return None if that is not known."""
-        shown = self.shown.get((certificate.place, certificate.purpose))
-        if shown is None or certificate.facts is None:
-            return None
-        return shown.fingerprint == certificate.facts.fingerprint
+    def served_by(self, member: str) -> Served:
+        return [each for each in self.served if each.port.member == member]
 
 
 def is_key(file: FileSpec) -> bool:
@@ -92,6 +80,7 @@ def collect_host(
         yield from collect_originals(member, host.original.value, inputs)
     elif isinstance(host.original, Unknown):
         yield member.name, host.original.why
+        yield from (collect_port(each, inputs.issuer) for each in inputs.served_by(member.name))
     is_planned = inputs.recorded.formed and member.name not in dict(inputs.recorded.member_ids)
     is_unmarked = isinstance(host.marker, Absent)
     gets_them_later = is_unmarked and (wanted.adopted is not None or (is_planned and not host.runs))
@@ -104,12 +93,10 @@ def collect_originals(
 ) -> Iterator[Collected]:
     """Collect the files with which it was adopted. They stay, because others may use them too."""
     issuer = IssuedBy.OTHER if member.is_static_pod else inputs.issuer
-    rules = (CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA)
+    rules, shown = (*OF_FILES, SAME_SUBJECT_AS_CA), [x.leaf for x in inputs.served_by(member.name)]
     remedy = replacing_originals(member, files, inputs)
-    for each in collect_used(member.name, files, issuer=issuer, rules=rules, remedy=remedy):
-        if isinstance(each, CollectedCertificate):
-            each = replace(each, shown=inputs.is_shown(each) or None, amend=for_etcdpilot)
-        yield each
+    rows = collect_used(member.name, files, issuer=issuer, rules=rules, shown=shown, remedy=remedy)
+    return (x if isinstance(x, tuple) else replace(x, amend=for_etcdpilot) for x in rows)
 
 
 def for_etcdpilot(finding: Finding) -> Finding:
@@ -167,10 +154,9 @@ def collect_file(
     """Collect the first certificate of a file. It has a `given_role` unless etcdpilot issued it."""
     there = host.file(path)
     facts = next(iter(all_facts(there)), None)
-    label = given_role.partition("_")[0] or purpose.value
     used_by = "given" if given_role else user_of(member, purpose)
-    use = CertificateContext(f"{member.name} {path}", inputs.issuer)
-    certificate = CollectedCertificate(member.name, path, label, used_by, facts, use=use)
+    certificate = CollectedCertificate.at(member.name, path, used_by, facts, inputs.issuer)
+    certificate = replace(certificate, purpose=given_role.partition("_")[0] or purpose.value)
     if there is None or facts is None:
         return replace(certificate, findings=(missing(member.name, path, there is not None),))
     if given_role and facts.is_ca:
@@ -188,23 +174,23 @@ def collect_file(
         trusted = inputs.trusted(authority) or trusted  # a lost state has no CA to compare with
         matches = key_match(facts, key, inputs.recorded)
     urls = member.advertise_peer_urls if is_peer else member.advertise_client_urls
-    use = replace(
-        use,
+    way_up = chain_or_nothing(there.text.encode(), trusted)
+    certificate = certificate.knowing(
         purpose=purpose,
         addresses=() if purpose is Purpose.CLIENT else tuple(dict.fromkeys(map(host_part, urls))),
-        chain=chain_or_nothing(there.text.encode(), trusted),
+        chain=way_up,
         key="another" if matches is False else None,
-        needs_person=inputs.needs_person,
+        needs_person=inputs.wanted.tls.issuer.needs_person,
         key_mode=key.mode if key else None,
         key_is_installed=not inputs.wanted.tls.issuer.installs_files,
     )
-    shown = None if purpose is Purpose.CLIENT else inputs.is_shown(certificate)
-    certificate = replace(certificate, use=use, key_matches=matches, shown=shown)
+    shown = [x.leaf for x in inputs.served_by(member.name) if x.port.purpose is purpose]
+    certificate = replace(certificate, key_matches=matches, shown=facts in shown if shown else None)
     directory = path.removesuffix(f"/{kubeadm.API_SERVER}")
     if directory == path:
         return certificate
     certificate = replace(certificate, consumer="kube-apiserver")
-    if use.chain:
+    if way_up:
         return certificate
     renewal = kubeadm.renewal(
         f"Run this as root on {member.host}:", directory, [kubeadm.API_SERVER]
@@ -243,17 +229,14 @@ def collect_bundle(
         for name in authorities
         for kept in inputs.recorded.trusted(name)
     }
-    use = CertificateContext(f"{place} {path}", inputs.issuer)
     for facts in inside:
+        row = CollectedCertificate.at(place, path, used_by, facts, inputs.issuer)
         if kept := wanted.get(facts.fingerprint):
-            yield CollectedCertificate(
-                place, path, kept.name, used_by, facts, use=use, trusted=True
-            )
-        elif not inputs.recorded.authorities:  # a lost state cannot call any CA foreign
-            yield CollectedCertificate(place, path, "authority", used_by, facts, use=use)
-        else:
-            foreign = CollectedCertificate(place, path, "authority", used_by, facts, trusted=False)
-            yield replace(foreign, findings=(unknown_authority(place, path, facts),))
+            row = replace(row, purpose=kept.name, trusted=True)
+        elif inputs.recorded.authorities:  # a lost state cannot call any CA foreign
+            foreign = unknown_authority(place, path, facts)
+            row = replace(row, use=None, trusted=False, findings=(foreign,))
+        yield row
     for fingerprint, kept in wanted.items():
         if fingerprint not in {facts.fingerprint for facts in inside}:
             finding = Finding.error(

@@ -4,24 +4,23 @@ may still use. etcd does not tell which certificate a client shows, so only a pe
 import os
 from collections.abc import Iterator
 from copy import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.certificate_rows import ISSUED, SOON, notice_period
+from etcdpilot.model.reports.certificate_rows import ISSUED, URGENT, is_ending, notice_period
 from etcdpilot.model.state.recorded_state import AuthorityKept, ClientCopy, IssuedClient
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.units import time_text
 from etcdpilot.observing.certificates.client_files import SeenClient, look_at_clients
 from etcdpilot.observing.certificates.host_certificates import CertificateInput
 from etcdpilot.observing.certificates.verdicts import CollectedCertificate
-from etcdpilot.pki.checks import end_text, is_fresh
+from etcdpilot.pki.checks import end_text
 from etcdpilot.pki.remedies import replace_authority
 from etcdpilot.rendering.certificate_files import client_authority
 
-URGENT = timedelta(days=14)
 COPY = "these files to the client, and restart it if it reads them only at its start:"
 
 
@@ -113,10 +112,9 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
         yield Finding.warning("TLS-010", where, "was signed by the old CA", why, remedy)
     elif copy.not_after >= signer.facts.not_after:  # a new one would last no longer
         remedy = replace_authority(inputs.issuer, expired=copy.not_after <= inputs.now)
-    if seen.facts and is_fresh(seen.facts, inputs.now):
-        return  # `upkeep run` still has time to renew it
-    severity = urgency(copy, inputs.now)
-    if severity is not Severity.INFO and copy.not_after - inputs.now < SOON:
+    # `upkeep run` renews only those whose files are here.
+    if is_ending(copy.not_before, copy.not_after, inputs.now, needs_person=not seen.facts):
+        severity = urgency(copy, inputs.now)
         why = "" if seen.facts else f"It is not renewed automatically. {absence(client)}"
         what = end_text(copy.not_after, inputs.now)
         yield Finding(CERTIFICATE_EXPIRY, severity, where, what, why).with_fix(remedy)

@@ -50,17 +50,8 @@ async def authority_findings(evidence: ClusterEvidence, own: TlsCredentials) -> 
     return []
 
 
-def content(member: InstalledMember, option: str) -> bytes:
-    try:
-        return member.machine.read(member.path(option)) if member.path(option) else b""
-    except OSError:
-        return b""
-
-
 def trusts(verifier: InstalledMember, member: InstalledMember, side: str = "peer-") -> bool:
-    return bool(
-        chain_or_nothing(content(member, f"{side}cert-file"), content(verifier, SIDES[side]))
-    )
+    return bool(chain_or_nothing(member.content(f"{side}cert-file"), verifier.content(SIDES[side])))
 
 
 def asked_as(member: InstalledMember, evidence: ClusterEvidence) -> Iterator[MemberEvidence]:
@@ -78,7 +69,7 @@ async def started_with_another_ca(
         outcomes = [x.handshake.outcome for x in asked_as(member, evidence) if x.handshake]
         if HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY not in outcomes or not own.machine:
             continue
-        chain = chain_or_nothing(own.certificate, content(member, "trusted-ca-file"))
+        chain = chain_or_nothing(own.certificate, member.content("trusted-ca-file"))
         is_valid = chain and all(x.not_before <= evidence.now < x.not_after for x in chain)
         if is_valid and not any(map(member.options.get, FILTERS)) and await has_newer_ca(member):
             stale.append(member)
@@ -125,13 +116,13 @@ def split_by_ca(evidence: ClusterEvidence) -> tuple[list[InstalledMember], list[
 
 def uses_peer_tls(member: InstalledMember) -> bool:
     is_secure = "https:" in member.options.get("listen-peer-urls", "")
-    return is_secure and b"BEGIN CERTIFICATE" in content(member, "peer-cert-file")
+    return is_secure and b"BEGIN CERTIFICATE" in member.content("peer-cert-file")
 
 
 def has_other_issuer(stray: InstalledMember, sound: InstalledMember) -> bool:
     """Otherwise it lacks an intermediate certificate, or an option names the wrong file."""
-    own = content(stray, "peer-cert-file")
-    theirs = content(sound, "peer-cert-file") + content(sound, "trusted-ca-file")
+    own = stray.content("peer-cert-file")
+    theirs = sound.content("peer-cert-file") + sound.content("trusted-ca-file")
     return not read_certificate(own).is_ca and not chain_or_nothing(own, theirs)
 
 
@@ -139,7 +130,7 @@ async def stray_finding(
     stray: InstalledMember, sound: Sequence[InstalledMember], now: datetime
 ) -> Finding:
     own, theirs = (
-        name_text(read_certificate(content(x, "peer-cert-file")).issuer) for x in (stray, sound[0])
+        name_text(read_certificate(x.content("peer-cert-file")).issuer) for x in (stray, sound[0])
     )
     issuers = f"Its issuer is {quoted(own)}, not {quoted(theirs)}."
     if own == theirs:
@@ -167,7 +158,7 @@ def ca_key(member: InstalledMember, side: str) -> str:
 async def reissuing(
     stray: InstalledMember, sound: Sequence[InstalledMember], now: datetime
 ) -> Remedy:
-    used = [x for x in SIDES if content(stray, f"{x}cert-file") and trusts(sound[0], sound[0], x)]
+    used = [x for x in SIDES if stray.content(f"{x}cert-file") and trusts(sound[0], sound[0], x)]
     leaves = {stray.path(f"{x}cert-file"): x for x in used if not trusts(sound[0], stray, x)}
     signer = next((x for x in sound if all(ca_key(x, side) for side in leaves.values())), None)
     restart = Remedy(f"Then, on {stray.host}:", stray.manager.restart).on(stray.name)
@@ -177,7 +168,7 @@ async def reissuing(
         if stray.path(SIDES[x]) and not trusts(stray, sound[0], x)
     }
     files = (
-        content(x, option)
+        x.content(option)
         for x in (stray, *sound)
         for side in used
         for option in (SIDES[side], f"{side}cert-file")
@@ -194,7 +185,7 @@ async def reissuing(
     commands = []
     for serial, (path, side) in enumerate(leaves.items(), int(now.timestamp() * 1e6)):
         ca, key = signer.path(SIDES[side]), stray.path(f"{side}key-file")
-        extensions = extensions_of(read_certificate(content(stray, f"{side}cert-file")))
+        extensions = extensions_of(read_certificate(stray.content(f"{side}cert-file")))
         request = remote("openssl x509 -x509toreq -in {} -signkey {}", path, key)
         signing = remote(
             "openssl x509 -req -CA {} -CAkey {} -set_serial {} -days {} -extfile {}.ext",

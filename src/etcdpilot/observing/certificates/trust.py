@@ -18,7 +18,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import GivenFiles
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.pki.certificate_parser import chain
+from etcdpilot.pki.certificate_parser import rejects
 
 # Each kind of certificate, with the authorities that check it, and whose it is.
 CHECKED = (
@@ -63,7 +63,7 @@ def breaks_of(
         refused = [
             (leaf, bundle)
             for leaf, bundle in distinct(leaves, bundles)
-            if not accepts(bundle.text, leaf.text)
+            if rejects(bundle.text, leaf.text)
         ]
         if refused:
             leaf, bundle = refused[0]
@@ -117,10 +117,3 @@ def distinct(leaves: tuple[Side, ...], bundles: tuple[Side, ...]) -> Iterator[tu
     by_leaf = {each.text: each for each in reversed(leaves)}
     by_bundle = {each.text: each for each in reversed(bundles)}
     return product(by_leaf.values(), by_bundle.values())
-
-
-def accepts(authorities: bytes, leaf: bytes) -> bool:
-    try:
-        return bool(chain(leaf, authorities))
-    except SpecError:
-        return True  # `pki.checks` reports damaged files

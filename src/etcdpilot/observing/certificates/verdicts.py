@@ -1,9 +1,12 @@
 """Judges the certificates that the other modules have collected. Every row of a report is made
 here, without I/O."""
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import replace
 from datetime import datetime
+from typing import Any
 
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE
@@ -14,7 +17,9 @@ from etcdpilot.model.reports.certificate_rows import (
     CertificateRow,
     UnseenCertificate,
 )
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
+from etcdpilot.pki.remedies import IssuedBy
 
 
 class CollectedCertificate(CertificateRow, frozen=True):
@@ -27,6 +32,24 @@ class CollectedCertificate(CertificateRow, frozen=True):
     amend: Callable[[Finding], Finding] | None = None  # says what a finding means in this place
     remedy: Advice | Fix = ""  # in place of those of the rules
     consumer: str = ""  # the program that cannot connect without it
+
+    @staticmethod
+    def at(
+        place: str,
+        path: str,
+        used_by: str,
+        facts: CertificateFacts | None,
+        issuer: IssuedBy,
+        purpose: Purpose | None = None,
+    ) -> CollectedCertificate:
+        """Describe a leaf, or a CA if it has no `purpose`."""
+        use = CertificateContext(f"{place} {path}", issuer, purpose)
+        label = purpose.value if purpose else "authority"
+        return CollectedCertificate(place, path, label, used_by, facts, use=use)
+
+    def knowing(self, **more: Any) -> CollectedCertificate:
+        """Add to what the rules know of its use."""
+        return replace(self, use=self.use and replace(self.use, **more))
 
 
 Collected = CollectedCertificate | UnseenCertificate

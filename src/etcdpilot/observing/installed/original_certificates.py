@@ -13,7 +13,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, named_files
-from etcdpilot.observing.installed.dated_certificates import certificates_in
+from etcdpilot.observing.installed.dated_certificates import content_of
 from etcdpilot.observing.installed.etcd_processes import read_process
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.unmanaged import of_process
@@ -48,14 +48,9 @@ async def with_original_certificates(
     if not named:
         return host
     there = await driver.inspect(tuple(dict.fromkeys(path for path, _ in named)))
-    texts = {file.path: certificates_in(file.text.encode()) for file in there.files}
+    used_by = "the member, as it was adopted"
     files = tuple(
-        UsedCertificate(
-            path,
-            purpose,
-            "the member, as it was adopted",
-            texts.get(path, Unknown("It is missing.")),
-        )
+        UsedCertificate(path, purpose, used_by, content_of(there.files, path))
         for path, purpose in named
     )
     return replace(host, original=Known(files))

@@ -178,12 +178,7 @@ def needs_renewal(leaf: CertificateFacts, authority: CertificateFacts, now: date
     """
     if leaf.not_after <= now:
         return True
-    return is_running_out(leaf, now) and leaf.not_after < authority.not_after
-
-
-def is_running_out(observed: CertificateFacts, now: datetime) -> bool:
-    """Tell whether less than a third of a certificate's lifetime is left, so it is renewed."""
-    return observed.not_after - now < (observed.not_after - observed.not_before) / 3
+    return leaf.is_running_out(now) and leaf.not_after < authority.not_after
 
 
 def ends(observed: CertificateFacts, now: datetime) -> str:

@@ -23,7 +23,7 @@ from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles, certified_members
 from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
-from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
+from etcdpilot.planning.checks.certificates import authority_names, ends
 from etcdpilot.planning.checks.clocks import TOLERANCE, clocks
 from etcdpilot.planning.checks.files import with_files, without
 from etcdpilot.planning.checks.last_runs import running_releases
@@ -101,7 +101,7 @@ def can_replace(file: FileSpec, host: HostObservation, now: datetime) -> bool:
     spec = file.content.spec
     if spec.common_name != present.common_name:
         return False
-    if is_running_out(present, now):
+    if present.is_running_out(now):
         return set(present.hosts) <= set(spec.hosts)
     return set(present.hosts) == set(spec.hosts)
 
@@ -140,7 +140,7 @@ def awaits_renewal(name: str, inputs: PlanningInput) -> bool:
     if dict(clocks(inputs.observed)).get(name, inputs.now) < inputs.now - TOLERANCE:
         return False
     return any(
-        is_running_out(facts, inputs.now) for _, facts in host.certificates if not facts.is_ca
+        facts.is_running_out(inputs.now) for _, facts in host.certificates if not facts.is_ca
     )
 
 
@@ -241,7 +241,7 @@ def is_ending(facts: CertificateFacts, now: datetime) -> bool:
 
     A short-lived one counts only in the last third of its lifetime.
     """
-    return facts.not_after - now < SOON and is_running_out(facts, now)
+    return facts.not_after - now < SOON and facts.is_running_out(now)
 
 
 def expiring_certificate_refusal(

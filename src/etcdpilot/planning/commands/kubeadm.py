@@ -13,7 +13,6 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.steps import StartMembers, Step, StopMembers
 from etcdpilot.planning.checks import nodes
-from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings, once_others_run
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import unseen_warnings
@@ -107,7 +106,7 @@ def control_plane_steps(
 
 
 def running_out(inputs: PlanningInput) -> nodes.Due:
-    return nodes.due_on_nodes(inputs, lambda facts: is_running_out(facts, inputs.now))
+    return nodes.due_on_nodes(inputs, lambda facts: facts.is_running_out(inputs.now))
 
 
 def leaves_only(due: nodes.Due) -> nodes.Due:

@@ -6,15 +6,17 @@ that only if a date is near, or a certificate would be refused.
 
 from __future__ import annotations
 
+__lazy_modules__ = ["etcdpilot.hosts.foreign.this_machine"]
+
 import asyncio
-from collections.abc import Iterable, Sequence
 from copy import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.prompts import timeout_after_questions
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.certificate_rows import SOON
+from etcdpilot.model.reports.certificate_rows import SOON, URGENT_FOR_AUTHORITY, is_ending, margin
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
@@ -23,7 +25,7 @@ from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import (
     certificates_here,
     given,
-    of_consumers_here,
+    of_consumers_on,
 )
 from etcdpilot.state.records import CLIENTS
 from etcdpilot.workflows.doctor.doubts import doubting
@@ -35,15 +37,8 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.doctor.look import Look
 
-SOON_FOR_AUTHORITY = timedelta(days=90)
 CONSUMER_SECONDS = 3.0
 RECENTLY = timedelta(days=1)
-
-
-class ReadCertificates(NamedTuple):
-    files: list[UsedCertificate]
-    of_consumers: list[UsedCertificate]
-    has_all_consumers: bool
 
 
 async def due_or_refused(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
@@ -53,40 +48,37 @@ async def due_or_refused(evidence: ClusterEvidence, look: Look) -> ClusterEviden
     if look.own:
         if not (wanted.encrypted and context.identity.formed):
             return evidence
-        read = await of_cluster_file(context)
+        listed = await of_listed_consumers(context)
+        files, consumers = list(given(own)), [*of_consumers_on(LocalMachine()), *listed]
+        # `doctor` also finds consumers on the hosts of the members.
+        has_unseen = len(listed) < len(wanted.consumers) or wanted.abilities.uses_ssh
         if wanted.issues_certificates and wanted.adopted is None:
-            soon = min(SOON, wanted.tls.shortest_leaf_lifetime / 3)
+            soon = margin(wanted.tls.shortest_leaf_lifetime)
     else:
         if not any(url.startswith("https:") for url in look.access.urls.values()):
             return evidence
         machines = certificates_here(evidence.installed, own)
         files = [file for machine in machines for file in machine.files]
         consumers = [file for machine in machines for file in machine.of_consumers]
-        read = ReadCertificates(files, consumers, has_all_consumers=False)
-    evidence = replace(evidence, has_unseen_consumers=not read.has_all_consumers)
+        has_unseen = True
+    evidence = replace(evidence, has_unseen_consumers=has_unseen)
     if (
-        any_expires_soon((*read.files, *read.of_consumers), now)
+        any(ends_soon(file, now, needs_person=wanted.tls.issuer.needs_person) for file in files)
+        or any(ends_soon(file, now) or fails_handshake(file, own) for file in consumers)
         or any(is_due(member, now + soon) for member in evidence.members)
         or (look.own and clients_give_cause(context, now))
-        or any_is_refused(read.of_consumers, own)
     ):
         return doubting(evidence, "a certificate that expires soon, or is refused")
     return evidence
 
 
-async def of_cluster_file(context: ClusterContext) -> ReadCertificates:
-    """Read those of this machine, and the consumers' unless `upkeep run` has within a day."""
-    wanted = context.wanted
-    answers = []
-    if wanted.consumers and not were_checked_recently(context, context.clock.now()):
-        answers = await asyncio.gather(*map(read_consumer_certificate, wanted.consumers))
-    listed = [each for each in answers if not isinstance(each, Unknown)]
-    has_other_hosts = wanted.abilities.uses_ssh  # `doctor` also finds consumers beside the members
-    return ReadCertificates(
-        list(given(context.connection.credentials)),
-        [*of_consumers_here(), *listed],
-        has_all_consumers=len(listed) == len(wanted.consumers) and not has_other_hosts,
-    )
+async def of_listed_consumers(context: ClusterContext) -> list[UsedCertificate]:
+    """Read the certificates of those that answer, unless `upkeep run` has within a day."""
+    consumers = context.wanted.consumers
+    if not consumers or were_checked_recently(context, context.clock.now()):
+        return []
+    answers = await asyncio.gather(*map(read_consumer_certificate, consumers))
+    return [each for each in answers if not isinstance(each, Unknown)]
 
 
 def is_due(member: MemberEvidence, limit: datetime) -> bool:
@@ -95,52 +87,37 @@ def is_due(member: MemberEvidence, limit: datetime) -> bool:
     return member.no_answer is NoAnswer.TLS_FAILED or (isinstance(end, Known) and end.value < limit)
 
 
-def any_expires_soon(files: Iterable[UsedCertificate], now: datetime) -> bool:
-    """Tell whether a certificate or a CA in these files has expired, or expires soon.
-
-    Soon is 90 days for a CA. For others it is 30 days or a third of the lifetime, whichever is
-    shorter. Files that could not be read do not count.
-    """
-    for file in files:
-        if not isinstance(file.content, Known):
-            continue
-        for begin, end in file.content.value.periods:
-            margin = min(SOON, (end - begin) / 3) if file.purpose else SOON_FOR_AUTHORITY
-            if end - now < margin:
-                return True
-    return False
-
-
-def any_is_refused(files: Sequence[UsedCertificate], own: TlsCredentials | None) -> bool:
-    """Tell whether a consumer has a certificate of another CA than the members', or else ours.
-
-    One that does not trust our CA gives cause for the complete check too.
-    """
-    if not files:
+def ends_soon(file: UsedCertificate, now: datetime, *, needs_person: bool = False) -> bool:
+    """Tell whether the whole check would report its leaf, or make an error of a CA in the file."""
+    if not isinstance(file.content, Known):
         return False
-    from etcdpilot.observing.certificates.consumer_trust import distrusts
-    from etcdpilot.observing.certificates.used_certificates import is_refused  # slow to import
-
-    ours = (own.ca,) if own and own.ca else ()
-    if any(distrusts(each, ca) for each in files for ca in ours):
+    periods = list(file.content.value.periods)
+    if file.purpose and is_ending(*periods.pop(0), now, needs_person=needs_person):
         return True
-    return any(is_refused(replace(each, authorities=each.authorities or ours)) for each in files)
+    return any(end - now < URGENT_FOR_AUTHORITY for _, end in periods)
+
+
+def fails_handshake(consumer: UsedCertificate, own: TlsCredentials | None) -> bool:
+    """Tell whether it has a certificate of another CA than the members', or does not trust ours.
+
+    Our CA stands in for those of the members, if these were not read.
+    """
+    from etcdpilot.pki.certificate_parser import rejects  # slow to import
+
+    ours = own.ca if own else b""
+    if consumer.trusts and rejects(consumer.trusts.pem, ours):
+        return True
+    return any(rejects(each, consumer.pem) for each in consumer.authorities or (ours,))
 
 
 def clients_give_cause(context: ClusterContext, now: datetime) -> bool:
     """Tell whether a certificate of `pki client` that may be in use is about to expire.
 
-    That is within 30 days or a third of its lifetime, whichever is shorter. Copies whose dates are
-    only estimated do not count.
+    Copies whose dates are only estimated do not count.
     """
-    for client in context.state.read(CLIENTS):
-        for copy in client.copies:
-            if copy.is_estimate:
-                continue
-            lifetime = copy.not_after - copy.not_before
-            if copy.not_after - now < min(SOON, lifetime / 3):
-                return True
-    return False
+    copies = (copy for client in context.state.read(CLIENTS) for copy in client.copies)
+    dated = (copy for copy in copies if not copy.is_estimate)
+    return any(is_ending(x.not_before, x.not_after, now, needs_person=True) for x in dated)
 
 
 def were_checked_recently(context: ClusterContext, now: datetime) -> bool:

@@ -22,7 +22,6 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
-from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.planning.checks.clocks import TOLERANCE
 from etcdpilot.state.records import SEEN_CERTIFICATES, SeenCertificate
 from etcdpilot.workflows.pki import certificates
@@ -173,7 +172,7 @@ def trouble_of(finding: Finding) -> Trouble:
 def was_due(row: CertificateRow, began: datetime) -> bool:
     """A short-lived certificate can become due during the task. The next run renews it."""
     facts = row.facts
-    return facts is None or facts.is_ca or began < facts.not_before or is_running_out(facts, began)
+    return facts is None or facts.is_ca or began < facts.not_before or facts.is_running_out(began)
 
 
 def is_new(row: CertificateRow, began: datetime) -> bool:

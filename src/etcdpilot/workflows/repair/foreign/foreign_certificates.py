@@ -15,7 +15,7 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.certificates import CertificateSpec, KeyKind, Purpose, split_hosts
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.pki.authority import load_authority, sign, with_chain
-from etcdpilot.pki.certificate_parser import chain, chain_or_nothing, key_matches
+from etcdpilot.pki.certificate_parser import chain, chain_or_nothing, key_matches, rejects
 from etcdpilot.pki.checks import CertificateContext, check_certificate
 from etcdpilot.pki.keys import load_key
 from etcdpilot.pki.remedies import IssuedBy
@@ -39,9 +39,7 @@ class MemberLeaf(NamedTuple):
 
     def read(self, option: str) -> bytes:
         """Return the content of the file that a TLS option names, or no bytes if unreadable."""
-        with suppress(OSError):
-            return self.member.machine.read(self.path(option)) if self.path(option) else b""
-        return b""
+        return self.member.content(PREFIXES[self.purpose] + option)
 
     def hosts(self, purpose: Purpose) -> tuple[str, ...]:
         """Return the names and addresses that the member advertises for clients, or for peers."""
@@ -62,9 +60,7 @@ class MemberLeaf(NamedTuple):
 
         Return False if the files cannot be parsed.
         """
-        with suppress(SpecError):
-            return not chain(self.read("cert-file"), self.read("trusted-ca-file"))
-        return False
+        return rejects(self.read("trusted-ca-file"), self.read("cert-file"))
 
     def is_usable(self, now: datetime) -> bool:
         """Tell whether the certificate has a trusted signature, fits its key, and is valid.
