@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
@@ -20,9 +18,6 @@ from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size
-
-if TYPE_CHECKING:
-    pass
 
 MOST_FINDINGS = 4  # besides the first
 MORE = "\n  To see all findings, use `doctor` in place of `status`."

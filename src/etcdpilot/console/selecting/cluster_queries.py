@@ -12,7 +12,7 @@ from etcdpilot.console.selecting.endpoints import opened
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:

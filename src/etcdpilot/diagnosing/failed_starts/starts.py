@@ -1,9 +1,16 @@
 """Reports members that do not start, or crash-loop. That needs access to their hosts."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from copy import replace
 
-from etcdpilot.diagnosing.cluster_state import BY_REPAIR, is_forming, is_on, quorum_of
+from etcdpilot.diagnosing.cluster_state import (
+    BY_REPAIR,
+    CLUSTER,
+    is_forming,
+    is_on,
+    quorum_of,
+    statuses_of,
+)
 from etcdpilot.diagnosing.failed_starts.data_remedies import (
     LOOK_AT_ALL,
     can_be_rebuilt,
@@ -18,7 +25,6 @@ from etcdpilot.diagnosing.failed_starts.start_remedies import (
 )
 from etcdpilot.diagnosing.failed_starts.unit_remedies import service_edits
 from etcdpilot.diagnosing.faults.manager_steps import on_host, reloading, start, start_steps
-from etcdpilot.diagnosing.faults.skipped_releases import skipped_releases
 from etcdpilot.diagnosing.faults.start_faults import (
     failed_members,
     is_failed_join,
@@ -39,6 +45,7 @@ from etcdpilot.model.code_names import (
     STUCK_LEARNER,
 )
 from etcdpilot.model.edits import ServiceEdit
+from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -317,3 +324,22 @@ def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:
             yield f"whether this still stops {member.name}, as its log last says: {logged}"
         if member.data.unchecked:
             yield f"{member.name}: {member.data.unchecked}"
+
+
+def skipped_releases(failed: Sequence[MemberView], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Compare the members that run or crash. The log of a stopped one may be outdated."""
+    versions = {x.name: x.log.version for x in failed if x.examination.runs or x.faults}
+    versions |= {name: each.version for name, each in statuses_of(evidence).items()}
+    versions = {name: each for name, each in versions.items() if PATTERN.fullmatch(each)}
+    minors = [Version.parse(each).minor for each in versions.values()]
+    if not minors or max(minors) - min(minors) < 2:
+        return
+    releases = listed(tuple(f"{name} has {each}" for name, each in sorted(versions.items())))
+    yield Finding.critical(
+        "VER-002",
+        CLUSTER,
+        f"The members have incompatible releases of etcd: {releases}.",
+        "They may differ by one minor release at most. Otherwise they can panic at each other's log entries.",
+        "Keep all data. Put the former binary back on the member whose release has changed. "
+        "If members still panic, such an entry is in their log, and the cluster must be rebuilt.",
+    )

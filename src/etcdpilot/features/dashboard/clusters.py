@@ -25,7 +25,7 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
-from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.health_answers import Overall
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.selection import Selection

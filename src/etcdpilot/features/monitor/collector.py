@@ -31,7 +31,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import CertificateRow
-from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
+from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import digests_in
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP

@@ -7,7 +7,7 @@ from functools import partial
 from msgspec import Struct
 
 from etcdpilot.model.findings import HealthQuestion
-from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.prune import end_old_cluster
 from etcdpilot.workflows.context.cluster import Cluster

@@ -1,18 +1,24 @@
 """Reads from files of a machine how other programs there use etcd: Kubernetes, Patroni, APISIX."""
 
+from __future__ import annotations
+
 __lazy_modules__ = ["etcdpilot.model.state.installed"]
 
 import os
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from copy import replace
 from pathlib import Path
 from typing import Any
 
 from etcdpilot.model.reports.client_paths import ClientApi
-from etcdpilot.model.reports.evidence import Consumer, LivenessProbe
+from etcdpilot.model.reports.evidence import (
+    ClusterEvidence,
+    Consumer,
+    LivenessProbe,
+)
 from etcdpilot.model.state.installed import MachineAccess
 
 API_SERVER = "/etc/kubernetes/manifests/kube-apiserver.yaml"
@@ -174,3 +180,18 @@ def mappings(document: Any, *names: str) -> list[dict[str, Any]]:
 
 def elements(found: Any) -> list[Any]:
     return found if isinstance(found, list) else []
+
+
+def with_consumers(
+    evidence: ClusterEvidence, texts: Mapping[str, dict[str, str]]
+) -> ClusterEvidence:
+    """Add the clients of etcd, such as kube-apiserver, and the liveness probes that files show.
+
+    `texts` has the text of each file by machine, and then by path.
+    """
+    consumers: list[Consumer] = []
+    probes: list[LivenessProbe] = []
+    for machine, files in texts.items():
+        consumers += consumers_in(machine, files)
+        probes += probes_in(machine, files)
+    return replace(evidence, consumers=tuple(consumers), probes=tuple(probes))

@@ -10,28 +10,36 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.evidence import ClusterEvidence, DesiredState, MemberEvidence
+from etcdpilot.model.reports.evidence import (
+    ClusterEvidence,
+    DesiredState,
+    EditedStart,
+    MemberEvidence,
+)
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.spec.users import AuthObservation
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
+from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.observing.members.membership import first_inquiry, membership
 from etcdpilot.observing.members.silent_members import without_waiting_again
+from etcdpilot.planning.checks.files import lasting_lines, setting_lines
 from etcdpilot.planning.checks.stopped import stopped_members
 from etcdpilot.planning.commands.open_operations import operation_refusals
+from etcdpilot.rendering.process_options import options_in_force
 from etcdpilot.state.journal import unfinished_step
 from etcdpilot.state.restores import last_restore
 from etcdpilot.state.runs import runs, stopped_by_down
 from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
 from etcdpilot.workflows.change.revocation_records import with_whole_list
-from etcdpilot.workflows.doctor.edited_starts import edited_starts
 from etcdpilot.workflows.doctor.look import Look
 from etcdpilot.workflows.doctor.own_hosts import ObservedHosts
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
+
 
 PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
 
@@ -185,3 +193,33 @@ async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDi
         return auth_differences(wanted.auth, observed, was_enabled=not enabled)
     differences = auth_differences(wanted.auth, observed, was_enabled=False)
     return differences and replace(differences, by_hand=wanted.auth is None)
+
+
+def edited_starts(inputs: PlanningInput) -> Iterator[EditedStart]:
+    """Yield the running members whose unit or environment file differs from the cluster file.
+
+    A file that they use and that is missing counts as a difference too.
+    """
+    if not inputs.wanted.abilities.has_shell:
+        return
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        wanted = {each.path: each for each in inputs.files[member.name]}
+        service = host.file(host.service.fragment)
+        if not host.runs or service is None or service.path not in wanted:
+            continue
+        role = FileRole.UNIT if service.path.endswith(".service") else FileRole.SHELL
+        files = [StartFile(service.path, role, service.text)]
+        used = set(options_in_force(host).values())
+        if (path := member.paths.env_file) in wanted and path in service.text:
+            used.add(path)
+            if variables := host.file(path):
+                files.append(StartFile(path, FileRole.ENVIRONMENT, variables.text))
+        missing = []
+        for used_path in sorted(used & wanted.keys()):
+            is_named = any(used_path in file.text for file in files)
+            if is_named and host.file(used_path) is None:
+                missing.append(used_path)
+        if missing or any(
+            lasting_lines(file.text) != setting_lines(wanted[file.path]) for file in files
+        ):
+            yield EditedStart(member.name, tuple(files), tuple(missing), member.paths.data)

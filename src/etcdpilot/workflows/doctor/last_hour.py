@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Collection, Sequence
 from copy import replace
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from etcdpilot.catalog.lookup import recognise
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
@@ -25,9 +24,6 @@ from etcdpilot.model.reports.member_blocks import MemberBlock
 from etcdpilot.observing.starts.recent_logs import events_in, last_hour, present_warnings
 from etcdpilot.workflows.doctor.look import Look
 from etcdpilot.workflows.doctor.reached_members import ReachedMember, reached_members
-
-if TYPE_CHECKING:
-    pass
 
 FEW_LINES, MANY_LINES = 1000, 30_000
 SECONDS = 4.0

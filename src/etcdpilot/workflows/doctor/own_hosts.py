@@ -27,6 +27,7 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
+from etcdpilot.observing.installed.consumers import with_consumers
 from etcdpilot.observing.pods.pod_reports import look_at_pods
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.platforms.member_files import all_files
@@ -42,7 +43,6 @@ from etcdpilot.workflows.change.returned_members import (
     look_at_old_hosts,
 )
 from etcdpilot.workflows.context.machines import left_machines
-from etcdpilot.workflows.doctor.machine_files import with_consumers
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec

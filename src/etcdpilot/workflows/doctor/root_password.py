@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.members.by_hand import OneStart, new_root_password
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.user_steps import SetRootPassword

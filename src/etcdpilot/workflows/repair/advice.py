@@ -21,7 +21,7 @@ from etcdpilot.model.next_step import (
     first_repair,
     names_single_repair,
 )
-from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.step_wording import in_words_of_cause, worded_for
 
 if TYPE_CHECKING:

@@ -7,7 +7,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import NextStep
 from etcdpilot.model.repair_picture import HostState, MemberPicture, Seat
-from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
+from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore

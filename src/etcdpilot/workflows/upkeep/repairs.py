@@ -8,7 +8,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import USE_REPAIR, is_repairable
-from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
+from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.maintenance import (
     NOTHING_CHECKED,

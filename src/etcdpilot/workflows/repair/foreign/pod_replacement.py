@@ -4,7 +4,7 @@ from etcdpilot.diagnosing.pods.pod_faults import HAS_VOLUME, advisers_of
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.diagnosis import Depth
+from etcdpilot.model.reports.depth import Depth
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.context.cluster import Cluster

@@ -21,7 +21,8 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture
-from etcdpilot.model.reports.diagnosis import Depth, Diagnosis
+from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.observing.starts.log_endings import log_report
