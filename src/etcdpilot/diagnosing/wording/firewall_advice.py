@@ -29,8 +29,8 @@ def opening(ports: Sequence[int], hosts: str, firewall: Firewall | None, peer_po
         if port == peer_port and firewall.members:
             commands += [x for source in sources for x in admitting(source, port, firewall)]
             notes.append(
-                f"Port {port} then admits only the members, and the address from which "
-                "etcdpilot logs in. A later member needs such a rule too."
+                f"Port {port} then admits only the members, and the address of this "
+                "SSH login. A later member needs such a rule too."
             )
         else:
             commands += admitting_all(port, sources, firewall)
