@@ -8,7 +8,7 @@ from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.member_view import HostAccess
 from etcdpilot.model.reports.starts import Probe
 from etcdpilot.model.state.member_state import Standing
-from tests.unit.doctor_evidence import cluster_evidence, entry
+from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, entry, member
 from tests.unit.planning.checks.inputs import NAMES, inputs
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -36,6 +36,21 @@ def test_a_member_whose_files_have_another_name_has_one_view(options):
 def test_a_member_that_only_a_host_shows_is_out():
     seats = {view.name: view.seat for view in member_views(removed(BROKEN))}
     assert seats == {"m1": Seat.VOTER, "m2": Seat.OUT, "m3": Seat.VOTER}
+
+
+@cases(
+    "data, runs, seat",
+    {
+        "it runs without a write": ({"logged": 1}, True, Seat.OUT),
+        "it runs with writes": ({}, True, Seat.VOTER),
+        "another etcd has its ports": ({"logged": 1}, False, Seat.VOTER),
+    },
+)
+def test_an_unlisted_member_that_runs_empty_counts_for_no_quorum(data, runs, seat):
+    returned = seen(2, data=data, runs=runs, listeners=(("10.0.0.12:2380", "etcd"),))
+    outage = cluster_evidence(member(1, read=NO_LEADER), dead(3))
+    evidence = replace(removed(returned), members=outage.members[::2])
+    assert member_views(evidence)[2].seat is seat
 
 
 def test_without_a_member_list_the_files_name_the_unseen_voters():

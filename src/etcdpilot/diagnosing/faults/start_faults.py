@@ -126,7 +126,7 @@ def failed_members(evidence: ClusterEvidence) -> tuple[MemberView, ...]:
         member = failed_member(examination, evidence)
         member = replace(member, faults=tuple(faults_of(member, evidence)))
         is_out = member.is_supported or is_outsider(member, evidence) or not member.may_vote
-        if member.entry is None and is_out:
+        if member.entry is None and (is_out or runs_empty_beside_list(member, evidence)):
             member = replace(member, seat=Seat.OUT)
         members.append(member)
     return tuple(members)
@@ -191,6 +191,15 @@ def is_outsider(member: MemberView, evidence: ClusterEvidence) -> bool:
     The list does not count if another etcd has taken the member's ports: it may be that one's.
     """
     return bool(entries_of(evidence)) and member.entry is None and not member.examination.listeners
+
+
+def runs_empty_beside_list(member: MemberView, evidence: ClusterEvidence) -> bool:
+    """Tell whether it runs without any write, and the member list is that of other members.
+
+    So does a host that a rebuild has left out, and that returns without its data. Its ports are
+    taken, but by itself.
+    """
+    return bool(entries_of(evidence) and member.examination.runs) and member.has_no_write
 
 
 def is_unfounded(evidence: ClusterEvidence) -> bool:
