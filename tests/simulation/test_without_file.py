@@ -71,6 +71,12 @@ def test_a_history_can_be_given_up_although_a_start_of_its_member_was_interrupte
     assert not why_unhealthy(user) and not has_recorded_start()
 
 
+def test_a_former_member_that_returns_empty_does_not_count_for_the_quorum(site):
+    left_out = (Action("lose", 2), Action("damage", 0), Action(REBUILD), Action("wipe", 2))
+    healed(site, *left_out, Action("wipe", 0), Action("return"))
+    assert len(site.world.leader.store.voters) == 3
+
+
 def test_a_rebuild_keeps_each_key_of_the_survivor(site):
     faults = (Action("write"), Action("wipe", 0), Action("damage", 1), Action("damage", 2))
     run = healed(site, *faults, Action(BOTH_LOOKS), Action(REBUILD))
