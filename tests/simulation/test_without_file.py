@@ -3,8 +3,10 @@
 import pytest
 
 from lab.generators.simulate.commands import BOTH_LOOKS, FROM_BACKUP, REBUILD
+from lab.generators.simulate.company import DATA
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.repairs import CALLED_OFF
 from lab.generators.simulate.sequence import FAILED, HEALTHY, act, live, story
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.unsettling import unsettled
@@ -99,6 +101,20 @@ def test_writes_between_two_runs_of_a_rebuild_are_not_lost(site):
     writes = (*each("start", 1, 2), Action("write"), *each("stop", 1, 2))
     run = healed(site, *interrupted, *writes, Action("repair"))
     assert run.counts["repair", "killed"] == 1
+
+
+def test_a_rebuild_is_not_finished_alone_after_the_others_were_prepared_for_another(site):
+    def has_blocked():
+        return bool(site.world.machines[HOSTS[0]].blocked)
+
+    def have_other_files():
+        staged = (site.world.machines[host].staged.get(DATA, {}) for host in HOSTS[:3])
+        first, *others = (each.get("stamp") for each in staged)
+        return all(each not in (None, first) for each in others)
+
+    first, second = (Action(REBUILD, killed_at=each) for each in (has_blocked, have_other_files))
+    run = healed(site, *each("damage", 1, 2), first, Action("lose", 0), second)
+    assert run.counts["repair", "killed"] == 2 and CALLED_OFF in run.transcript
 
 
 def test_a_rebuild_from_the_wrong_backup_is_undone_and_so_is_that(site):

@@ -13,6 +13,7 @@ from lab.generators.simulate.user import Failure, Harm
 from lab.generators.simulate.variants import ONE_HOST
 
 MOST_ANSWERS = 6
+CALLED_OFF = "The interrupted rebuild is called off"
 
 
 def repair(user, *, killed_at=0, answers=False, pick=0):
@@ -78,6 +79,8 @@ def judge(user, result):
     for move in (x for each in result.documents.results for x in each.get("moves", ())):
         if move["cure"] == "start" and has_unread_hosts(user):
             continue  # a start is tried before any question, but the model starts their members too
+        if move["cure"] == "finish-rebuild" and CALLED_OFF in result.text:
+            continue  # the model has no old members that return meanwhile
         if why := deviation(move):
             raise Failure(f"`repair` deviates from its model: {why}.")
     if result.code == 0:

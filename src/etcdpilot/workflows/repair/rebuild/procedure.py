@@ -173,7 +173,8 @@ def is_overtaken(states: States, site: RebuildSite) -> bool:
     begun = [state for state in states.values() if state.has_begun]
     if not begun or any(each.has_moved_files or not each.has_blocker for each in begun):
         return False
-    has_unread_data = any(state.files and not state.stamp for state in states.values())
+    stamp = files.unfinished_stamp(states)  # another rebuild may have been prepared since
+    has_unread_data = any(state.files and state.stamp != stamp for state in states.values())
     return has_unread_data or bool(site.evidence and quorum_of(site.evidence).holds)
 
 
