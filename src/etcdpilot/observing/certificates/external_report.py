@@ -116,11 +116,11 @@ def collect_served(served: ServedCertificate, trusted: bytes, remedy: Advice) ->
     port, is_server = served.port, served.port.purpose is Purpose.SERVER
     way_up = chain_or_nothing(served.pem, trusted) if trusted and is_server else None
     hosts = () if is_for_every_address(served.pem) else port.hosts
-    row = collect_port(served, IssuedBy.OTHER).knowing(addresses=hosts, chain=way_up)
-    rules = row.rules if port.is_guessed else None
+    rules: tuple[str, ...] | None = (CERTIFICATE_EXPIRY,) if port.is_guessed else None
     if served.leaf.is_of_auto_tls and is_server:
         rules, remedy = OF_AUTO_TLS, RENEW_AUTO_TLS if way_up else TRUST_AUTO_TLS
-    return replace(row, rules=rules, amend=partial(as_served, leaf=served.leaf), remedy=remedy)
+    row = collect_port(served, IssuedBy.OTHER, remedy).knowing(addresses=hosts, chain=way_up)
+    return replace(row, rules=rules, amend=partial(as_served, leaf=served.leaf))
 
 
 def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:

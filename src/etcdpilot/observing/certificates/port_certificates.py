@@ -6,6 +6,7 @@ from copy import replace
 
 from msgspec import Struct
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Unknown
@@ -51,10 +52,12 @@ def server_names(served: Served) -> Iterable[str]:
     return (name for each in to_clients(served) for name in each.leaf.hosts)
 
 
-def collect_port(served: ServedCertificate, issuer: IssuedBy) -> CollectedCertificate:
+def collect_port(
+    served: ServedCertificate, issuer: IssuedBy, remedy: Advice = ""
+) -> CollectedCertificate:
     """Collect it for the rule about its dates."""
     port = served.port
     row = CollectedCertificate.at(
         port.member, str(port.endpoint), "the listener", served.leaf, issuer, port.purpose
     )
-    return replace(row, shown=True, title=port.title, rules=(CERTIFICATE_EXPIRY,))
+    return replace(row, shown=True, title=port.title, rules=(CERTIFICATE_EXPIRY,), remedy=remedy)
