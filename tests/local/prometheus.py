@@ -29,8 +29,8 @@ SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 # No option sets how often the exporter checks certificates.
 HURRIED_PROGRAM = """
 from etcdpilot.cli.main import run
-from etcdpilot.workflows.doctor import diagnose
-diagnose.CERTIFICATES_EVERY /= {faster}
+from etcdpilot.workflows.doctor import look
+look.SLOW_PROBES_EVERY /= {faster}
 run()
 """
 needs_prometheus = pytest.mark.skipif(
