@@ -81,10 +81,10 @@ async def next_repair(cluster: MaintainedCluster) -> tuple[Diagnosis, AutomaticC
     """
     applied = cluster.without_edits()
     async with applied.opened() as context:
-        diagnosis = await diagnose(context, Depth.GLANCE)
-        if not (diagnosis.is_bad or needs_hosts(diagnosis, status_of(diagnosis))):
-            return diagnosis, None
-        diagnosis = await diagnose(context, Depth.HOSTS, effort=Effort.NONE)
+        glance = await diagnose(context, Depth.GLANCE)
+        if not (glance.is_bad or needs_hosts(glance, status_of(glance))):
+            return glance, None
+        diagnosis = await diagnose(context, Depth.HOSTS, glance, effort=Effort.NONE)
         diagnosis = await with_next_step(applied.chosen, context, diagnosis)
         move = move_of(diagnosis.next_step)
         if move is None:
