@@ -108,13 +108,13 @@ UNATTENDED = {
 }
 
 
-def expected_of_timer(case, diagnosis):
+def expected_of_timer(case, status, step):
     """Return what its task `repair` says. It takes the step of `doctor`, or none."""
     if case in UNATTENDED:
         return UNATTENDED[case]
-    if not diagnosis["cluster"]["quorum"]["holds"]:
+    if not status["cluster"]["quorum"]["holds"]:
         return "No quorum is seen"
-    is_repair = diagnosis["next_step"]["kind"] != "task" and case != TO_HTTP
+    is_repair = step["kind"] != "task" and case != TO_HTTP
     return "the next repair is left to a person" if is_repair else "nothing to repair"
 
 
@@ -163,7 +163,8 @@ def test_all_give_the_same_verdict_and_the_same_next_step(begin, case, tmp_path)
     report = (tmp_path / "report.md").read_text()
     assert words(remedy) in words(report) and "What to do:** Next step" not in report
     assert not SINGLE_REPAIR.search(" ".join((said, view, problems, screen, report)))
-    assert expected_of_timer(case, diagnosis) in user.type("upkeep run --only repair").text
+    expected = expected_of_timer(case, status, diagnosis["next_step"])
+    assert expected in user.type("upkeep run --only repair").text
 
 
 @pytest.mark.parametrize("case", OF_MEMBERS)
