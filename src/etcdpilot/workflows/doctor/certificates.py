@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 __lazy_modules__ = [
+    "etcdpilot.workflows.doctor.own_hosts",
     "etcdpilot.observing.certificates.external_certificates",
     "etcdpilot.observing.certificates.stray_authority",
     "etcdpilot.observing.installed.host_views",
@@ -24,6 +25,7 @@ from etcdpilot.observing.certificates.stray_authority import authority_findings
 from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.observing.probes.served_certificates import ports_of
+from etcdpilot.workflows.doctor.own_hosts import observed_once
 from etcdpilot.workflows.pki import certificates
 
 if TYPE_CHECKING:
@@ -43,7 +45,7 @@ async def of_own_members(evidence: ClusterEvidence, look: Look) -> ClusterEviden
         return evidence
 
     async def hosts() -> Hosts:
-        return (await look.hosts).hosts
+        return (await observed_once(look)).hosts
 
     pending_hosts = asyncio.ensure_future(hosts())
     report = await certificates.report(context, pending_hosts)

@@ -34,8 +34,8 @@ from etcdpilot.state.runs import runs, stopped_by_down
 from etcdpilot.workflows.change.lost_hosts import notice_returns
 from etcdpilot.workflows.change.planning_input import with_doubtful_data, with_users_observed
 from etcdpilot.workflows.change.revocation_records import with_whole_list
-from etcdpilot.workflows.doctor.look import Look
-from etcdpilot.workflows.doctor.own_hosts import ObservedHosts
+from etcdpilot.workflows.doctor.look import Look, ObservedHosts
+from etcdpilot.workflows.doctor.own_hosts import observed_once
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -46,7 +46,7 @@ PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""
 
 async def comparison(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     """Plan as `apply` would from these answers and hosts, and add what that shows."""
-    context, seen = look.context, await look.hosts
+    context, seen = look.context, await observed_once(look)
     observed = await with_doubtful_data(
         context, as_observation(context.wanted.roster, evidence, seen)
     )

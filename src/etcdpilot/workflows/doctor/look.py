@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from datetime import UTC, datetime, timedelta
-from functools import cached_property
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.libs.identifiers import as_hex
@@ -18,10 +19,18 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.spec.files import FileSpec
+    from etcdpilot.model.state.recorded_state import RecordedState
+    from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.doctor.own_hosts import ObservedHosts
 
 SLOW_PROBES_EVERY = timedelta(minutes=5)
+
+
+class ObservedHosts(Struct, frozen=True):
+    hosts: Hosts
+    recorded: RecordedState
+    files: dict[str, tuple[FileSpec, ...]]  # that each member should have
 
 
 class Look:
@@ -43,6 +52,7 @@ class Look:
         self.context, self.connection, self.depth = context, connection, depth
         self.earlier, self.recent = earlier, recent_evidence(earlier)
         self.effort, self.is_for_repair = effort, is_for_repair
+        self.hosts: asyncio.Future[ObservedHosts] | None = None  # once a probe has asked for them
         self.inputs: PlanningInput | None = None  # once the cluster was compared with its file
 
     @property
@@ -65,13 +75,6 @@ class Look:
     def own(self) -> ClusterContext | None:
         """Return the context if we write the members' configuration, and so have their drivers."""
         return None if self.context.access else self.context
-
-    @cached_property
-    def hosts(self) -> asyncio.Future[ObservedHosts]:
-        """Observe the hosts of a cluster file once, for all probes that need them."""
-        from etcdpilot.workflows.doctor.own_hosts import observe_hosts
-
-        return asyncio.ensure_future(observe_hosts(self.context))
 
     def state_of(self, evidence: ClusterEvidence) -> StateFolder | None:
         """Return the state directory. None if it goes by the cluster's ID, and nobody tells it."""

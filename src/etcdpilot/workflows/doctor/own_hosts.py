@@ -11,7 +11,7 @@ import asyncio
 import re
 from collections.abc import Mapping
 from copy import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.transport.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import kube_of
@@ -43,23 +43,22 @@ from etcdpilot.workflows.change.returned_members import (
     look_at_old_hosts,
 )
 from etcdpilot.workflows.context.machines import left_machines
+from etcdpilot.workflows.doctor.look import Look, ObservedHosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-    from etcdpilot.model.spec.files import FileSpec
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.doctor.look import Look
 
 LOGIN_SECONDS = 5.0  # a report does not wait as long for a host as a change does
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
 
 
-class ObservedHosts(NamedTuple):
-    hosts: Hosts
-    recorded: RecordedState
-    files: dict[str, tuple[FileSpec, ...]]  # that each member should have
+def observed_once(look: Look) -> asyncio.Future[ObservedHosts]:
+    """Observe the hosts for all probes of this look that need them."""
+    look.hosts = look.hosts or asyncio.ensure_future(observe_hosts(look.context))
+    return look.hosts
 
 
 async def observe_hosts(context: ClusterContext) -> ObservedHosts:
@@ -76,7 +75,7 @@ async def observe_hosts(context: ClusterContext) -> ObservedHosts:
 async def services(evidence: ClusterEvidence, look: Look) -> ClusterEvidence:
     """Add each host with the state of its service, and the consumers that its files show."""
     look.context.hosts.login_seconds = scaled(LOGIN_SECONDS)
-    hosts = (await look.hosts).hosts
+    hosts = (await observed_once(look)).hosts
     texts = {}
     for name, host in known_values(hosts).items():
         texts[name] = {file.path: file.text for file in host.files}
@@ -113,10 +112,10 @@ async def former_hosts(evidence: ClusterEvidence, look: Look) -> ClusterEvidence
     context, former_ids = look.context, look.connection.former_ids
     leaving = context.wanted.former if former_ids else ()
     machines = (*leaving, *left_machines(context.wanted, context.state))
-    old_hosts, answering, (hosts, recorded, _) = await asyncio.gather(
-        look_at_old_hosts(context, machines), answering_on_left_hosts(context), look.hosts
+    old_hosts, answering, seen = await asyncio.gather(
+        look_at_old_hosts(context, machines), answering_on_left_hosts(context), observed_once(look)
     )
-    returned = []
+    hosts, recorded, returned = seen.hosts, seen.recorded, []
     for name, host in (known_values(hosts) | {x.name: old_hosts[x] for x in old_hosts}).items():
         if host.data.cluster_id in recorded.former_ids:
             returned.append(ReturnedMember(name, host.data.cluster_id))
