@@ -73,6 +73,7 @@ from tests.support.doubles.scenario import Scenario
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.states import writing
 from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
+from tests.unit.doctor_evidence import NOTHING_TO_DO
 from tests.unit.workflows.sample_restore import SOURCE, restore_of
 
 
@@ -306,12 +307,13 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     state.write(IDENTITY, Identity("abc", token, before.cluster_id, before.member_ids, True))
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
+    cleared = replace(NOTHING_TO_DO, clearance=Mock())
     monkeypatch.setattr(recovery, "choose_source", collected := AsyncMock())
     monkeypatch.setattr(restore_plans, "settle_above_all_revisions", AsyncMock())
     monkeypatch.setattr(restore_plans, "observe_before_restore", AsyncMock())
-    monkeypatch.setattr(restore_plans, "plan", AsyncMock())
+    monkeypatch.setattr(restore_plans, "plan", AsyncMock(return_value=cleared))
     monkeypatch.setattr(recovery, "narrow_clearance", Mock())
-    context: Any = SimpleNamespace(state=state, clearance=Mock())
+    context: Any = SimpleNamespace(state=state)
     asyncio.run(recovery.plan(context))
     assert collected.called is not stopped
 

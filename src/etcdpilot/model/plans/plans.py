@@ -24,6 +24,7 @@ from etcdpilot.model.steps.steps import Step
 
 if TYPE_CHECKING:
     from etcdpilot.model.losses import LossReport
+    from etcdpilot.model.reports.clearance import Clearance
 
 
 class PlanningInput(Struct, frozen=True):
@@ -142,6 +143,9 @@ class Plan:
     continues: bool = False  # the rest can be planned only after these steps
     loss: LossReport | None = field(default=None, compare=False)  # neither saved nor digested
     retention: RetentionCut | None = None  # it needs consent, also without steps
+    # Only the loop that carries out the plan reads these two. They are neither saved nor shown.
+    clearance: Clearance | None = field(default=None, compare=False)  # for the gate
+    waiting: Plan | None = field(default=None, compare=False)  # what is left to `apply`
 
     @property
     def advises_steps_by_hand(self) -> bool:

@@ -323,14 +323,13 @@ async def plan(
 ) -> Plan:
     """Return the plan of a restore, or of the rest of an interrupted one.
 
-    It sets `context.clearance`, which allows the plan to abandon the present data. It also checks
-    that the snapshot is unchanged, and that the hosts have room for it. Without `inputs`, it
-    observes the cluster first.
+    The plan has the clearance to abandon the present data. This also checks that the snapshot is
+    unchanged, and that the hosts have room for it. Without `inputs`, it observes the cluster first.
     """
     inputs = inputs or await observe_before_restore(context, restore)
     unread = () if has_switched(context.state, restore) else tuple(inputs.observed.unreachable)
-    context.clearance = Clearance(DataEffect.ABANDONS, unread=unread)
     planned = restore_plan(inputs, restore, in_repair=bool(context.repair_id))
+    planned = replace(planned, clearance=Clearance(DataEffect.ABANDONS, unread=unread))
     require_quota(planned, restore.source)
     if any(isinstance(each.step, PrepareData) for each in planned.steps):
         await require_unchanged(restore.source)

@@ -239,7 +239,7 @@ async def with_clearance_checked(
     Such plans are restores, rebuilds, `destroy` and compactions. Only the data of members that the
     consent does not cover is read. Data that the consent names as unread adds a warning.
     """
-    clearance = context.clearance
+    clearance = plan.clearance
     copies: Sequence[DataCopy] = ()
     uncovered = checks.uncovered(affected, clearance)
     if uncovered:

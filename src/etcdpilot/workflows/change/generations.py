@@ -47,6 +47,7 @@ from etcdpilot.workflows.change.applied_retention import agreed_settings, note_r
 from etcdpilot.workflows.change.outdated_copies import cluster_ids_of, digest_of, is_tracked, latest
 
 if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.cluster import FileText
     from etcdpilot.state.directory import LockedState
     from etcdpilot.workflows.context.cluster_context import LockedContext
@@ -77,23 +78,22 @@ class StageGenerations:
     # The parts of the state as the copy in the backups should have them.
     copied: dict[str, str] = field(default_factory=dict)
 
-    @property
-    def applied_files(self) -> tuple[FileText, ...]:
+    def applied_files(self, plan: Plan) -> tuple[FileText, ...]:
         """Return the versions of the cluster file that count as applied by this stage.
 
-        There are none if changes are left for a later `apply`, as by `up`, or if the stage
-        `needs_steps` and has begun none.
+        There are none if its `plan` leaves changes for a later `apply`, as `up` does, or if the
+        stage `needs_steps` and has begun none.
         """
         if self.needs_steps and not self.has_begun:
             return ()
-        return self.files if self.context.waiting is None else ()
+        return self.files if plan.waiting is None else ()
 
-    async def begin(self) -> None:
+    async def begin(self, plan: Plan) -> None:
         """Record an unfinished generation before the first step. It outdates other states."""
         if not self.has_begun:
             before = self.context.state.read(GENERATION)
             self.has_begun, self.copied = True, before.parts if before else {}
-            await self._record(self.applied_files, is_finished=False)
+            await self._record(self.applied_files(plan), is_finished=False)
 
     async def after_step(self) -> None:
         """Renew the state's copy in the backups if the last step changed a CA or saved a snapshot.
@@ -104,7 +104,7 @@ class StageGenerations:
             self.copied = self.copied | {CAS: ""}
         await self._copy_state(CAS)
 
-    async def finish(self, file: FileText | None, *, completes: bool = False) -> None:
+    async def finish(self, plan: Plan, file: FileText | None, *, completes: bool = False) -> None:
         """Record the finished generation, and renew the state's copy in the backups.
 
         The copy is renewed if the recovery key or the applied file is new, or steps have changed
@@ -112,8 +112,9 @@ class StageGenerations:
         the cluster file as it is now. If the stage `completes` it, no edit of an earlier command is
         unfinished any more.
         """
-        last = (file,) if self.applied_files and file is not None else ()
-        first = () if self.has_begun else self.applied_files
+        applied_files = self.applied_files(plan)
+        last = (file,) if applied_files and file is not None else ()
+        first = () if self.has_begun else applied_files
         await self._record((*first, *last), is_finished=True, completes=completes)
         backup, state = self.context.wanted.backup, self.context.state
         has_new_key = last and backup and backup.recovery_key != state.read(COPIED_FOR)

@@ -258,7 +258,7 @@ def stale_plan_error(event: PlanBecameStale) -> StalePlanError:
 async def start(context: ClusterContext) -> Plan:
     """Plan `up`: build a new local cluster, or start the stopped members of one that exists.
 
-    Other changes are left to `apply`, in `context.waiting`, except mere housekeeping when nothing
+    Other changes are left to `apply`, in `Plan.waiting`, except mere housekeeping when nothing
     is to start. Raises Refused for a cluster on real hosts that does not exist yet.
     """
     from etcdpilot.planning.commands.up import is_housekeeping, start_plan
@@ -277,10 +277,8 @@ async def start(context: ClusterContext) -> Plan:
         )
     starting = start_plan(inputs)
     if not starting.steps and is_housekeeping(full_plan):
-        context.waiting = None
         return full_plan
-    context.waiting = full_plan  # the rest is left to `apply`
-    return starting
+    return replace(starting, waiting=full_plan)
 
 
 async def stop(context: ClusterContext) -> Plan:

@@ -54,7 +54,7 @@ class Basis:
         if plan.refusals:
             first, *others = plan.refusals
             return replace(plan, refusals=(self.with_hint(first), *others))
-        if self.inseparable and would_apply_file(plan, context, change):
+        if self.inseparable and would_apply_file(plan, change):
             return replace(plan, refusals=(inseparable_refusal(self.inseparable),))
         if context.done:  # the plan of an earlier stage has said it
             return plan
@@ -195,13 +195,13 @@ def is_elsewhere(written: ClusterSpec, wanted: ClusterSpec) -> bool:
     return written.abilities.needs_host and named.isdisjoint(x.host for x in wanted.members)
 
 
-def would_apply_file(plan: Plan, context: ClusterContext, change: Change) -> bool:
+def would_apply_file(plan: Plan, change: Change) -> bool:
     """Tell whether a plan gives members or consumers what the cluster file says."""
     if change.command in RESTORES or change.edit is not None or configures(plan):
         return True
     if any(Trait.PART_OF_RENEWAL in each.step.traits for each in plan.steps):
         return change.command in ("pki renew", "pki rotate-ca")
-    return change.goal is Goal.MATCH_FILE and context.waiting is None and bool(plan.steps)
+    return change.goal is Goal.MATCH_FILE and plan.waiting is None and bool(plan.steps)
 
 
 def inseparable_refusal(edits: Edits) -> Refusal:

@@ -75,7 +75,7 @@ async def follow_plans(
         context.state.keep_assumed()
         if not plan.steps:
             break
-        await record_beginning(stage, generations)
+        await record_beginning(stage, plan, generations)
         try:
             await follow_plan(stage, plan, generations)
             if not plan.continues or is_saved_plan:
@@ -148,7 +148,6 @@ async def plan_if_allowed(
         cautions = await require_lost(context, change.lost.union(lost_hosts.left_out(context)))
         lost_hosts.assume_lost(context, lost_hosts.hosts_of_members(context, change.lost))
 
-    context.clearance = None
     if context.former_start is FormerStart.PLANNED:
         context.former_start = FormerStart.NOT_NEEDED
     plan = await change.plan(context)
@@ -254,10 +253,10 @@ def outdated_plan(difference: str) -> StalePlanError:
     )
 
 
-async def record_beginning(stage: Stage, generations: StageGenerations | None) -> None:
+async def record_beginning(stage: Stage, plan: Plan, generations: StageGenerations | None) -> None:
     """Record that steps will follow, so that the next command knows of an interruption."""
     if generations is not None:
-        await generations.begin()
+        await generations.begin(plan)
     stage.change.record(stage.context)
     await record_given_up(stage.context)
     if stage.change.goal is Goal.MATCH_FILE:

@@ -55,10 +55,10 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
     if wanted.abilities.follows_manager:
         forget_removed(context)
         wanted = context.wanted
-    remaining = None
+    remaining, newest = None, last
     text = file.text
     if stage.change.goal is Goal.MATCH_FILE:
-        remaining = await finish_housekeeping(stage, first)
+        remaining, newest = await finish_housekeeping(stage, first, last)
         if remaining is None and not unfinished(wanted, last):
             record_completion(context)
             text = forget_replaced(file, wanted)
@@ -69,7 +69,7 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
             note_new_addresses(context.wanted, context.state, dict(restore.kept))
     completes = stage.change.goal is Goal.MATCH_FILE and not stage.change.repair_id
     completes |= stage.change.command in RESTORES
-    await generations.finish(FileText(str(file.path), text), completes=completes)
+    await generations.finish(newest, FileText(str(file.path), text), completes=completes)
 
     status = await final_status(stage, last, needs_more=remaining is not None)
     is_left = bool(file.basis and file.basis.left)
@@ -172,27 +172,29 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     forget_stops(context.state, working | starting)
 
 
-async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
+async def finish_housekeeping(stage: Stage, first: Plan, last: Plan) -> tuple[Plan | None, Plan]:
     """Plan once more after a change, and apply that plan if it is only housekeeping.
 
     Housekeeping writes what is known only afterwards, such as the IDs of new members. Returns the
-    plan if the cluster file asks for more than that, and otherwise None.
+    plan if the cluster file asks for more than that, and otherwise None. It also returns the
+    stage's newest plan, which tells whether changes wait for `apply`.
 
     If no step ran and this is no repair, nothing is planned: the result is the plan that was put
     off for `apply`, if any. If `first`, the stage's first plan, started a new cluster, it is None.
     """
     context = stage.context
     if not (context.done or stage.change.repair_id):
-        return context.waiting
+        return last.waiting, last
     if not first.start.quorum.voters:
-        return None  # after a first start the member IDs are known already
-    remaining = await stage.change.limit(context, await operations.plan(context))
+        return None, last  # after a first start the member IDs are known already
+    remaining = replace(await operations.plan(context), waiting=last.waiting)
+    remaining = await stage.change.limit(context, remaining)
     context.state.keep_assumed()
     if not is_housekeeping(remaining):
-        return remaining
+        return remaining, remaining
     if remaining.steps:
         await follow_plan(stage, remaining, steps_before=len(context.done))
-    return None
+    return None, remaining
 
 
 def record_completion(context: LockedContext) -> None:

@@ -44,8 +44,6 @@ if TYPE_CHECKING:
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.plans.agreement import ComparedVoters
-    from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.reports.clearance import Clearance
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.generations import Generation
@@ -81,7 +79,6 @@ class ClusterContext:
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
     written: ClusterSpec | None = None  # as in its file, without what a first start has resolved
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
-    waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
     former_start: FormerStart = FormerStart.NOT_NEEDED
     newest_generation: Generation | None = None  # as the last check for outdated copies found it
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
@@ -98,7 +95,6 @@ class ClusterContext:
     volumes: Mapping[str, MemberData] = field(default_factory=dict)  # by member, for those steps
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last
-    clearance: Clearance | None = None  # from the planner to the gate, for one plan
     matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
     compared_voters: ComparedVoters | None = None  # from the gate to the steps, for one plan
     left_hosts_asked: bool = False  # whether they are back, which is asked once

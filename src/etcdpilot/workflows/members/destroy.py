@@ -122,7 +122,6 @@ class Destruction:
         )
         self.contained = is_contained(context)
         self.without_data.update(with_deleted_data(inputs))
-        context.clearance = Clearance(DataEffect.ABANDONS)
         found = destroy_plan(
             inputs,
             gone,
@@ -139,7 +138,7 @@ class Destruction:
         elif self.copies is None and not found.refusals:
             names = inputs.observed.reachable.keys() - self.without_data
             self.copies = await copies_with_writes(context, frozenset(names))
-        return found
+        return replace(found, clearance=Clearance(DataEffect.ABANDONS))
 
     def best_copies(self, names: Mapping[str, str]) -> tuple[GivenUpCopy, ...]:
         """`names`: of the kept copies, by member."""

@@ -49,8 +49,8 @@ async def make_room(
         look if prove else planning_input.look
     )  # otherwise only the alarm counts, not the quota
     inputs = await observe(context, remember_identity(context.identity))
-    context.clearance = Clearance(DataEffect.DROPS_HISTORY)
-    return nospace_plan(inputs, keep, up_to, prove=prove)
+    plan = nospace_plan(inputs, keep, up_to, prove=prove)
+    return replace(plan, clearance=Clearance(DataEffect.DROPS_HISTORY))
 
 
 async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:

@@ -7,6 +7,7 @@ Each finds out what is left to do, so all of them can be repeated. The cluster f
 from __future__ import annotations
 
 import asyncio
+from copy import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.export_lines import Pair, read_line
@@ -51,8 +52,8 @@ def stages_without_v2(command: str, terms: V2Terms) -> tuple[Change, ...]:
         copies = V2Copies()
         if content is not None and terms.drop:
             copies = await copies_of(content, exported, context.connection.client())
-        context.clearance = Clearance(DataEffect.DROPS_V2_STORE) if terms.drop else None
-        return drop_plan(inputs, content, copies, terms)
+        clearance = Clearance(DataEffect.DROPS_V2_STORE) if terms.drop else None
+        return replace(drop_plan(inputs, content, copies, terms), clearance=clearance)
 
     return (
         Change(command, plan=drop, goal=Goal.KEEP_HEALTHY),

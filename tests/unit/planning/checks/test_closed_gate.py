@@ -40,8 +40,8 @@ LOSSY = replace(WHOLE, loss=PlannedLoss(writes=("It has gaps.",)))
 
 async def gated(steps, clearance=None, installed=()):
     start = inputs().observed.membership
-    plan = Plan("prod", start, tuple(planned_steps(steps, start)))
-    context = SimpleNamespace(wanted=cluster(), done=(), installed=installed, clearance=clearance)
+    plan = Plan("prod", start, tuple(planned_steps(steps, start)), clearance=clearance)
+    context = SimpleNamespace(wanted=cluster(), done=(), installed=installed)
     return await gate.through_gate(plan, context, NO_CONSENT)
 
 

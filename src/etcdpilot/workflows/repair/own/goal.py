@@ -175,7 +175,7 @@ class OnlyCure:
         if plan.refusals or not context.identity.formed:
             return plan
         if self.edits:
-            context.waiting = context.waiting or plan  # so the file is not recorded as applied
+            plan = replace(plan, waiting=plan.waiting or plan)  # the file must not count as applied
             if side_effects.configures(plan):
                 return replace(
                     plan, refusals=(side_effects.edit_refusal(self.edits, self.by_hand),)
@@ -185,4 +185,5 @@ class OnlyCure:
         if not any(side_effects.changes_access(each.step) for each in plan.steps):
             return plan
         inputs = await look_at_whole_cluster(context)
-        return side_effects.without_user_changes(plan, inputs, self.by_hand)
+        shorter = side_effects.without_user_changes(plan, inputs, self.by_hand)
+        return replace(shorter, clearance=plan.clearance, waiting=plan.waiting)
