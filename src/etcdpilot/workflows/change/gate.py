@@ -41,6 +41,7 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
 from etcdpilot.workflows.change.failed_starts import holder_of_deleted_data, locate_member
+from etcdpilot.workflows.change.interface import CheckedPlan
 from etcdpilot.workflows.change.late_comparison import (
     gives_up_no_write,
     large_voters,
@@ -51,6 +52,7 @@ from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.member_copies import MemberReader, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 from etcdpilot.workflows.change.voter_agreement import (
+    refused,
     serving_and_set_aside,
     with_last_copies_kept,
     with_voters_agreeing,
@@ -61,12 +63,13 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
     from etcdpilot.model.state.installed import InstalledMember
+    from etcdpilot.model.state.restore_record import GivenUpCopy
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
 
 
-async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) -> Plan:
+async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) -> CheckedPlan:
     """Check that a plan loses no write. Return it with protective steps, or with a refusal.
 
     The invariant: a write that one copy is known to have, and another lacks, is given up only with
@@ -77,14 +80,13 @@ async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) ->
     (`voter_agreement.py`). For large databases, that may be left to the promotion
     (`late_comparison.py`).
     """
-    context.compared_voters = None
     affected = await affected_members(plan, context)
     if affected.closing:
         plan = await with_stops_judged(plan, context)
     if (affected.abandoned or affected.dropped) and not plan.refusals:
         plan = await with_clearance_checked(plan, affected, context)
     if plan.refusals:
-        return plan
+        return CheckedPlan(plan)
     is_owed, may_wait = promotes_earlier_learner(plan), may_compare_late(plan, affected)
     late = await large_voters(plan, context) if is_owed or may_wait else ()
     if late:
@@ -92,30 +94,28 @@ async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) ->
     if late and is_owed:
         plan = with_late_comparison(plan, late)
     if not affected.is_any:
-        return plan
-    if (
-        late
-        and may_wait
-        and (evidence := await evidence_if_nothing_is_given_up(plan, affected, context))
-    ):
-        plan = with_late_comparison(plan, late)
-        return await with_copies_checked(plan, affected, evidence, context, consent)
+        return CheckedPlan(plan)
 
-    compares = bool(affected.filled or serving_and_set_aside(plan, affected))
-    effort = Effort.COMPLETE if compares else Effort.NONE
-    # Only the volume of a history that is given up shows whether it needs a way back.
-    mounts = bool(consent.keeps) and context.lock is not None
-    evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=mounts)
-    plan = await with_copies_checked(plan, affected, evidence, context, consent)
-    if plan.refusals or not compares:
-        return plan
-    plan = with_last_copies_kept(plan, affected, evidence, consent)
+    evidence = None
+    if late and may_wait:
+        evidence = await evidence_if_nothing_is_given_up(plan, affected, context)
+    compares = evidence is None and bool(affected.filled or serving_and_set_aside(plan, affected))
+    if evidence is None:
+        effort = Effort.COMPLETE if compares else Effort.NONE
+        # Only the volume of a history that is given up shows whether it needs a way back.
+        mounts = bool(consent.keeps) and context.lock is not None
+        evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=mounts)
+    else:
+        plan = with_late_comparison(plan, late)
+
+    checked = await with_copies_checked(plan, affected, evidence, context, consent)
+    if checked.plan.refusals or not compares:
+        return checked
+    plan = with_last_copies_kept(checked.plan, affected, evidence, consent)
     if plan.refusals or not affected.filled:
-        return plan
-    plan, context.compared_voters = await with_voters_agreeing(
-        plan, affected, evidence, context, consent
-    )
-    return plan
+        return replace(checked, plan=plan)
+    plan, compared = await with_voters_agreeing(plan, affected, evidence, context, consent)
+    return CheckedPlan(plan, checked.given_up, compared)
 
 
 async def with_copies_checked(
@@ -124,28 +124,28 @@ async def with_copies_checked(
     evidence: ClusterEvidence,
     context: ClusterContext,
     consent: Consent,
-) -> Plan:
+) -> CheckedPlan:
     """Judge a plan that starts, fills or gives up members by the copies of the data."""
     copies = evidence.copies
 
     # 1. Between histories, only the user chooses.
     held_back = until_history_is_chosen(plan, affected, evidence, consent)
     if held_back:
-        return held_back
+        return CheckedPlan(held_back)
     apart = serving_apart(evidence)
     refusal = checks.unseen_quorum_refusal(plan, affected, copies)
     if refusal := refusal or checks.unread_quorum_refusal(apart, affected, copies):
-        return replace(plan, refusals=(refusal,))
-    given_up = [each for each in copies if affected.gives_up(each)]
-    context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
-    plan = await with_deleted_files_copied(plan, context)
+        return CheckedPlan(refused(plan, refusal))
+    leaving_copies = [each for each in copies if affected.gives_up(each)]
+    given_up = tuple(given_up_beside(copies, leaving_copies, consent.keeps))
+    plan = await with_deleted_files_copied(plan, given_up, context)
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
     has_quorum = any(each.leader for each in copies)
     if affected.starting and context.wanted.has_hosts and not has_quorum:
         returned = (*evidence.returned, *await answering_on_left_hosts(context))
         if refusal := checks.second_cluster_refusal(affected, returned):
-            return replace(plan, refusals=(refusal,))
+            return CheckedPlan(refused(plan, refusal))
         if not consent.accepts_loss:
             plan = await with_backups_compared(plan, context, copies)
 
@@ -157,14 +157,14 @@ async def with_copies_checked(
     # that has failed proves nothing, so such data leaves only with consent.
     unread_copies = checks.unread_and_set_aside(plan, affected, copies)
     if unread_copies and not (plan.refusals or consent.accepts_loss or consent.keeps):
-        return replace(plan, refusals=(unread_data_refusal(unread_copies, evidence, context),))
+        return CheckedPlan(refused(plan, unread_data_refusal(unread_copies, evidence, context)))
     leaving = affected.set_aside
     if not evidence.managed:
         leaving |= affected.removed
     plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(leaving, copies)))
     if context.wanted.has_hosts and len(plan.start.names) < 2:
-        return plan  # no leader could overwrite its only member
-    return checks.with_copies_kept(plan, affected, copies, consent)
+        return CheckedPlan(plan, given_up)  # no leader could overwrite its only member
+    return CheckedPlan(checks.with_copies_kept(plan, affected, copies, consent), given_up)
 
 
 async def evidence_if_nothing_is_given_up(
@@ -178,12 +178,14 @@ async def evidence_if_nothing_is_given_up(
     return evidence if gives_up_no_write(plan, affected, evidence.copies) else None
 
 
-async def with_deleted_files_copied(plan: Plan, context: ClusterContext) -> Plan:
+async def with_deleted_files_copied(
+    plan: Plan, given_up: Sequence[GivenUpCopy], context: ClusterContext
+) -> Plan:
     """Copy first the data that the plan gives up, if only its running process still has it open."""
     wanted = context.wanted
     if not (wanted.has_hosts and wanted.abilities.has_shell):
         return plan
-    names = {plain_name(each.member) for each in context.given_up} & wanted.names
+    names = {plain_name(each.member) for each in given_up} & wanted.names
     steps = (planned.step for planned in plan.steps)
     names -= {plain_name(step.member) for step in steps if isinstance(step, KeepDeletedFiles)}
     rescues = []

@@ -21,9 +21,11 @@ from etcdpilot.workflows.change.purposes import Purpose, no_edit
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 if TYPE_CHECKING:
+    from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.reports.status import Status
     from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.state.lost_hosts import LostHost
 
 
@@ -131,6 +133,14 @@ class Change(Struct, frozen=True):
     def title(self) -> str:
         """Return the command's name as the lock and the run's record show it."""
         return "repair" if self.repair_id else self.command
+
+
+class CheckedPlan(Struct, frozen=True):
+    """Holds a plan that has been through the gate, and what the gate has found out for it."""
+
+    plan: Plan
+    given_up: tuple[GivenUpCopy, ...] = ()  # recorded before the first step
+    compared: ComparedVoters | None = None  # a promotion need not read these voters again
 
 
 class NeedsEdit(Refused):

@@ -40,6 +40,7 @@ from etcdpilot.workflows.context.machines import note_newcomers
 
 if TYPE_CHECKING:
     from etcdpilot.applying.executor import StepExecutor
+    from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.spec.cluster import ClusterSpec
@@ -159,6 +160,7 @@ async def apply(
     agreed: Plan,
     require_going_on: Callable[[int, int], None] | None = None,
     show: Callable[[Event], None] = lambda event: None,
+    compared: ComparedVoters | None = None,
 ) -> AsyncGenerator[Event]:
     """Carry out the steps of an agreed plan, and yield an event as each begins and ends.
 
@@ -174,6 +176,7 @@ async def apply(
     context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
     executor = make_executor(context, recorded)
+    executor.compared = compared or executor.compared
     executor.begin(agreed)
 
     def after_step(done: int, steps: int) -> None:
@@ -242,7 +245,6 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
     executor.installed = context.installed
     executor.save_snapshot = context.save_snapshot
     executor.change_volumes = context.change_volumes
-    executor.compared = context.compared_voters or executor.compared
     return executor
 
 

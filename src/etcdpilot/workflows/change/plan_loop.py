@@ -23,7 +23,7 @@ from etcdpilot.planning.commands.external import without_hosts
 from etcdpilot.state.runs import RunRecord
 from etcdpilot.workflows.change import lost_hosts, open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
+from etcdpilot.workflows.change.interface import Agreement, Change, CheckedPlan, Dialog, Goal
 from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
 from etcdpilot.workflows.change.room import with_room_to_join
@@ -66,7 +66,8 @@ async def follow_plans(
     agreed: Plan | None = None
     attempts = ATTEMPTS + ATTEMPTS_PER_MEMBER * len(context.wanted.members)
     for attempt in range(1, attempts + 1):
-        plan, agreed = await agreed_plan(stage, agreed, edits=edits)
+        checked, agreed = await agreed_plan(stage, agreed, edits=edits)
+        plan = checked.plan
         if first is None:
             first = plan
             await after_agreement(plan)
@@ -75,9 +76,9 @@ async def follow_plans(
         context.state.keep_assumed()
         if not plan.steps:
             break
-        await record_beginning(stage, plan, generations)
+        await record_beginning(stage, checked, generations)
         try:
-            await follow_plan(stage, plan, generations)
+            await follow_plan(stage, checked, generations)
             if not plan.continues or is_saved_plan:
                 break
         except ClusterFailed, HostFailed:
@@ -99,7 +100,9 @@ async def follow_plans(
     return first, plan
 
 
-async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tuple[Plan, Plan]:
+async def agreed_plan(
+    stage: Stage, agreed: Plan | None, *, edits: bool
+) -> tuple[CheckedPlan, Plan]:
     """Make the next plan and get the user's agreement. Return it, and the last plan agreed to.
 
     The two differ if an earlier answer covers the new plan. If the user took long to answer and the
@@ -107,7 +110,8 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
     """
     context = stage.context
     for _ in range(ATTEMPTS):
-        plan = await plan_if_allowed(context, stage.change)
+        checked = await checked_plan(context, stage.change)
+        plan = checked.plan
         if agreed is None:
             plan = await stage.change.with_retention(context, plan)
         asked_at = context.clock.now()
@@ -115,7 +119,7 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
         if context.clock.now() - asked_at < FRESH or not touches_data(plan, context):
             break
     assert agreed is not None
-    return plan, agreed
+    return replace(checked, plan=plan), agreed
 
 
 def touches_data(plan: Plan, context: ClusterContext) -> bool:
@@ -136,6 +140,13 @@ def touches_data(plan: Plan, context: ClusterContext) -> bool:
 async def plan_if_allowed(
     context: ClusterContext, change: Change, *, is_trial: bool = False
 ) -> Plan:
+    """Return the checked plan of a change, for callers that only show or judge it."""
+    return (await checked_plan(context, change, is_trial=is_trial)).plan
+
+
+async def checked_plan(
+    context: ClusterContext, change: Change, *, is_trial: bool = False
+) -> CheckedPlan:
     """Make the plan of a change, and pass it through the checks that need I/O, such as the gate.
 
     Raises Refused if an open operation forbids its command. A trial skips most of these checks:
@@ -154,17 +165,23 @@ async def plan_if_allowed(
     plan = await change.limit(context, plan)
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
 
+    checked = CheckedPlan(plan)
     if is_trial:
         plan = await with_trial_checked(plan, context)
     elif plan.steps:
-        plan = await with_live_checks(plan, context, change)
+        from etcdpilot.workflows.change.gate import through_gate
+
+        checked = await through_gate(plan, context, change.consent)
+        plan = await with_room_to_join(checked.plan, context, change.rejoining)
+        if context.installed:
+            plan = await with_peers_in_reach(plan, context, change.rejoining)
     if context.wanted.abilities.uses_ssh and not is_trial and not plan.changes_nothing:
         from etcdpilot.workflows.change.preconditions import with_preconditions
 
         plan = await with_preconditions(plan, context)
-    if context.wanted.has_hosts:
-        return plan
-    return without_hosts(plan, manager_of(context.installed))
+    if not context.wanted.has_hosts:
+        plan = without_hosts(plan, manager_of(context.installed))
+    return replace(checked, plan=plan)
 
 
 async def with_trial_checked(plan: Plan, context: ClusterContext) -> Plan:
@@ -178,17 +195,6 @@ async def with_trial_checked(plan: Plan, context: ClusterContext) -> Plan:
     from etcdpilot.workflows.change.gate import with_stops_judged
 
     return await with_stops_judged(plan, context)
-
-
-async def with_live_checks(plan: Plan, context: ClusterContext, change: Change) -> Plan:
-    """Check the plan against the live cluster: for lost writes, disk space and peer connections."""
-    from etcdpilot.workflows.change.gate import through_gate
-
-    plan = await through_gate(plan, context, change.consent)
-    plan = await with_room_to_join(plan, context, change.rejoining)
-    if context.installed:
-        plan = await with_peers_in_reach(plan, context, change.rejoining)
-    return plan
 
 
 async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits: bool) -> Plan:
@@ -253,18 +259,24 @@ def outdated_plan(difference: str) -> StalePlanError:
     )
 
 
-async def record_beginning(stage: Stage, plan: Plan, generations: StageGenerations | None) -> None:
+async def record_beginning(
+    stage: Stage, checked: CheckedPlan, generations: StageGenerations | None
+) -> None:
     """Record that steps will follow, so that the next command knows of an interruption."""
     if generations is not None:
-        await generations.begin(plan)
+        await generations.begin(checked.plan)
     stage.change.record(stage.context)
-    await record_given_up(stage.context)
+    await record_given_up(stage.context, checked.given_up)
     if stage.change.goal is Goal.MATCH_FILE:
         open_operations.record_open_operations(stage.context, stage.change.command)
 
 
 async def follow_plan(
-    stage: Stage, plan: Plan, generations: StageGenerations | None = None, *, steps_before: int = 0
+    stage: Stage,
+    checked: CheckedPlan,
+    generations: StageGenerations | None = None,
+    *,
+    steps_before: int = 0,
 ) -> None:
     """Apply a plan, and show and record its events. Its steps are numbered after `steps_before`.
 
@@ -279,8 +291,9 @@ async def follow_plan(
         elif not isinstance(event, Planned):
             stage.dialog.show_event(replace(event, number=steps_before + event.number))
 
-    stage.record.begin(plan)
-    events = operations.apply(stage.context, plan, stage.record.require_going_on, show)
+    plan, record = checked.plan, stage.record
+    record.begin(plan)
+    events = operations.apply(stage.context, plan, record.require_going_on, show, checked.compared)
     async with aclosing(events):
         async for event in events:
             try:

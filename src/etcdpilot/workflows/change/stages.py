@@ -26,7 +26,7 @@ from etcdpilot.workflows.change.cluster_lock import write_pending_records
 from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
 from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Origin
+from etcdpilot.workflows.change.interface import ChangeOutcome, CheckedPlan, Goal, Origin
 from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts, record_late_silence
 from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
@@ -193,7 +193,7 @@ async def finish_housekeeping(stage: Stage, first: Plan, last: Plan) -> tuple[Pl
     if not is_housekeeping(remaining):
         return remaining, remaining
     if remaining.steps:
-        await follow_plan(stage, remaining, steps_before=len(context.done))
+        await follow_plan(stage, CheckedPlan(remaining), steps_before=len(context.done))
     return None, remaining
 
 

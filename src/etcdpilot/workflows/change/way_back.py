@@ -7,7 +7,7 @@ stays until a change succeeds, so the run that finishes an interrupted one shows
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from copy import replace
 from typing import TYPE_CHECKING
@@ -22,19 +22,18 @@ from etcdpilot.workflows.change.interface import Change, Dialog, Origin
 from etcdpilot.workflows.change.lost_hosts import left_out
 
 if TYPE_CHECKING:
+    from etcdpilot.model.state.restore_record import GivenUpCopy
     from etcdpilot.workflows.context.cluster_context import LockedContext
 
 
-async def record_given_up(context: LockedContext) -> None:
+async def record_given_up(context: LockedContext, given_up: Sequence[GivenUpCopy]) -> None:
     """Write to the state which copies of the data the plan gives up, before its first step."""
-    if context.given_up:
+    if given_up:
         is_served = await serves_kubernetes(context.connection)
         copies = (
-            replace(each, is_of_kubernetes=each.is_of_kubernetes or is_served)
-            for each in context.given_up
+            replace(each, is_of_kubernetes=each.is_of_kubernetes or is_served) for each in given_up
         )
         note_given_up(context.state, copies, context.clock.now())
-        context.given_up = ()
 
 
 @asynccontextmanager

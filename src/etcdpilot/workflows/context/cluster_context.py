@@ -30,7 +30,6 @@ from etcdpilot.model.spec.cluster import (
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.operations import OperationKind
-from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, root_without_file
@@ -43,7 +42,6 @@ if TYPE_CHECKING:
     from etcdpilot.backups.save import Saved
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
-    from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.generations import Generation
@@ -94,9 +92,7 @@ class ClusterContext:
     save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
     volumes: Mapping[str, MemberData] = field(default_factory=dict)  # by member, for those steps
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
-    given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last
     matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
-    compared_voters: ComparedVoters | None = None  # from the gate to the steps, for one plan
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
     access: ClientConfig | None = None  # the way to a cluster of which we have no records

@@ -42,7 +42,7 @@ async def gated(steps, clearance=None, installed=()):
     start = inputs().observed.membership
     plan = Plan("prod", start, tuple(planned_steps(steps, start)), clearance=clearance)
     context = SimpleNamespace(wanted=cluster(), done=(), installed=installed)
-    return await gate.through_gate(plan, context, NO_CONSENT)
+    return (await gate.through_gate(plan, context, NO_CONSENT)).plan
 
 
 @cases(

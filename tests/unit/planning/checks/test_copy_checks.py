@@ -155,7 +155,7 @@ def through_gate(monkeypatch):
         )
         wanted = cluster(kind=HostKind.SSH if managed else HostKind.EXTERNAL)
         context = SimpleNamespace(wanted=wanted, done=(), installed=(), identity=RECORDED)
-        return await gate.through_gate(plan, context, consent)
+        return (await gate.through_gate(plan, context, consent)).plan
 
     return run
 
@@ -320,7 +320,7 @@ async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
     monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "with_deleted_files_copied", AsyncMock(return_value=plan))
-    judged = await gate.through_gate(plan, Mock(), NO_CONSENT)
+    judged = (await gate.through_gate(plan, Mock(), NO_CONSENT)).plan
     assert [each.invariant for each in judged.refusals] == ["CLU-002"] * is_refused
 
 
@@ -379,4 +379,4 @@ async def test_a_quorum_that_refuses_us_is_not_touched_without_a_comparison(
     affected = AffectedMembers(**{effect: frozenset({B})})
     monkeypatch.setattr(gate, "with_deleted_files_copied", AsyncMock(return_value=PLAN))
     judged = await gate.with_copies_checked(PLAN, affected, evidence, Mock(), NO_CONSENT)
-    assert [each.invariant for each in judged.refusals] == codes
+    assert [each.invariant for each in judged.plan.refusals] == codes
