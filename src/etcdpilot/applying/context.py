@@ -61,8 +61,8 @@ class StepContext:
     # By member, for a rollback. They include keys, so they are never recorded.
     previous_certificates: dict[str, dict[str, FileToWrite]] = field(default_factory=dict)
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # before a restore
-    kept_at: dict[Step, str] = field(default_factory=dict)  # where each has put old data
-    snapshots: list[str] = field(default_factory=list)  # where steps have saved them
+    kept_at: str = ""  # where the present step has put old data
+    snapshot: str = ""  # where the first step that saves one has saved it
     to_start: list[str] = field(default_factory=list)  # by the rest of a rolling plan
     reconfigured: set[str] = field(default_factory=set)  # by this plan
     just_started: dict[str, HostObservation] = field(default_factory=dict)

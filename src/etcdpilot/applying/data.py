@@ -50,7 +50,7 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     note_moving(context.state)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
-        context.kept_at[step] = kept
+        context.kept_at = kept
         note_kept(context.state, step.member, kept)
         note_place(context.state, step.member, kept, holder_of(step.member, context))
 
@@ -76,7 +76,7 @@ async def keep_copy(step: KeepCopy, context: StepContext) -> None:
             output = await run(*script)
     answer = output.decode().strip()
     if answer.startswith(KEPT_COPY):
-        context.kept_at[step] = posixpath.join(step.data, answer)
+        context.kept_at = posixpath.join(step.data, answer)
     elif answer:
         refuse_or_skip_copy(step, int(answer) << 10, context)
 

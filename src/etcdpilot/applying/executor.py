@@ -133,7 +133,7 @@ class StepExecutor(StepContext):
 
         If it fails during a rolling change, changed members that have exited are rolled back.
         """
-        self.show_wait, self.problems = show_wait, []
+        self.show_wait, self.problems, self.kept_at = show_wait, [], ""
         self.before_step = next(each.relies_on for each in self.planned if each.step is step)
         is_watched = self.to_start and Trait.AFTER_FAILURE not in step.traits
         try:

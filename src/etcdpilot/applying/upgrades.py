@@ -101,7 +101,7 @@ async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> list[st
     found = LastBackup(made.name, saved.where, made.revision, made.taken_at, now, cluster_id)
     if not (problems and step.names_new_cas):  # otherwise it would count as the final backup
         note_backup(context.state, found)
-    context.snapshots.append(saved.where)
+    context.snapshot = context.snapshot or saved.where
     for warning in saved.warnings:
         context.tell(warning)
     return problems

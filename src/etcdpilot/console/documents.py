@@ -190,7 +190,7 @@ def event_line(event: Event) -> str:
     for name, value in asdict(event).items():
         if name == "step":
             found.update(step_document(value))
-        else:
+        elif name not in ("kept_at", "snapshot"):  # the summary of a repair has these
             found[name] = membership_document(value) if isinstance(value, Membership) else value
     return line(found)
 

@@ -34,6 +34,8 @@ class Done(Struct, frozen=True):
     step: Step
     seconds: float
     problem: str = ""  # it was carried out and the plan goes on, but it has not had its effect
+    kept_at: str = ""  # where it has put old data
+    snapshot: str = ""  # where the plan has saved its first one, if it has by now
 
 
 class Failed(Struct, frozen=True):

@@ -194,6 +194,7 @@ async def apply(
         with TIME_LIMIT.postponed():
             async for event in carry_out(agreed, executor, after_step, show):
                 if isinstance(event, Done):
+                    event = replace(event, kept_at=executor.kept_at, snapshot=executor.snapshot)
                     context.done.append(event.step)
                     note_restarted(context.state, hosts_with_trait([event.step], Trait.RESTARTS))
                 if isinstance(event, PlanBecameStale):
@@ -240,8 +241,6 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
     executor.lock = context.lock
     executor.is_repair = bool(context.repair_id)
     executor.own_units = context.own_units  # a later plan may be the one that starts the members
-    executor.kept_at = context.kept_at
-    executor.snapshots = context.snapshots
     executor.installed = context.installed
     executor.save_snapshot = context.save_snapshot
     executor.change_volumes = context.change_volumes

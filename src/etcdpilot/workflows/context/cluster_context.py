@@ -80,8 +80,6 @@ class ClusterContext:
     former_start: FormerStart = FormerStart.NOT_NEEDED
     newest_generation: Generation | None = None  # as the last check for outdated copies found it
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
-    kept_at: dict[Step, str] = field(default_factory=dict)  # where each has put old data
-    snapshots: list[str] = field(default_factory=list)  # where steps have saved them
     lock: HeldLock | None = None  # while it is held
     taken_over: Holder | None = None  # whose expired lock, until the journal says so
     external_identity: Identity | None = None  # as its members report it

@@ -44,8 +44,6 @@ class RepairDialog:
         gives up no data, and saves the snapshot then, because the comparison reads it too.
         """
         await self.user.ask(context, plan)
-        self.report.kept_at = context.kept_at
-        self.report.snapshots = context.snapshots
         steps = [each.step for each in plan.steps]
         if not self.saves or any(isinstance(step, SaveSnapshot) for step in steps):
             return
@@ -80,7 +78,8 @@ class RepairDialog:
         if isinstance(event, Done | Failed) and Trait.STARTS in event.step.traits:
             self.report.starts += 1
         if isinstance(event, Done):
-            self.report.note_step(event.step)
+            self.report.note_step(event.step, event.kept_at)
+            self.report.backup = self.report.backup or event.snapshot or None
         elif isinstance(event, Failed) and not event.needs_new_plan:
             self.report.changes.append(f"{event.step.title} (begun, but failed)")
 

@@ -46,8 +46,6 @@ class RepairReport:
     steps: list[str] = field(default_factory=list)  # those changes that were shown as progress
     starts: int = 0  # steps that have started members, or have tried to
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
-    kept_at: dict[Step, str] = field(default_factory=dict)  # as the present change fills it
-    snapshots: list[str] = field(default_factory=list)  # likewise
     unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
@@ -107,27 +105,25 @@ class RepairReport:
         """Return the commands that lead back to the best copy of each given-up history."""
         return [self.way_to(each) for each in sides_to_go_back_to(self.given_up)]
 
-    def note_step(self, step: Step) -> None:
+    def note_step(self, step: Step, kept_at: str = "") -> None:
         """Record a finished step among the changes, and where it has kept old files."""
         self.changes.append(step.title)
         self.steps.append(step.title)
-        self.kept += self.files_kept_by(step)
-        if isinstance(step, KeepCopy) and step in self.kept_at:
-            self.afterwards.append(comparison_task(step.member, self.kept_at[step]))
-        if self.snapshots and self.backup is None:
-            self.backup = self.snapshots[0]
+        self.kept += self.files_kept_by(step, kept_at)
+        if isinstance(step, KeepCopy) and kept_at:
+            self.afterwards.append(comparison_task(step.member, kept_at))
         if isinstance(step, CorrectMembers):
             for correction in step.corrections:
                 self.changes += describe_changes(correction)
 
-    def files_kept_by(self, step: Step) -> Iterator[tuple[str, str]]:
+    def files_kept_by(self, step: Step, kept_at: str) -> Iterator[tuple[str, str]]:
         """Yield the member or host, and the path, of each old file that a step has kept."""
         match step:
             case MoveDataAside():
                 usual_place = step.wording.aside_place.format(path=step.path)
-                yield step.member, self.kept_at.get(step) or usual_place
-            case KeepCopy() if step in self.kept_at:
-                yield step.member, self.kept_at[step]
+                yield step.member, kept_at or usual_place
+            case KeepCopy() if kept_at:
+                yield step.member, kept_at
             case KeepDeletedFiles(is_repeated=False):
                 yield step.member, step.place
             case InstallBinaries() if self.cluster_file:

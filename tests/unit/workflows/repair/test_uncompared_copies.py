@@ -8,8 +8,8 @@ PATH = "/data/member.kept-7"
 
 
 def test_the_advice_has_the_whole_name_of_the_copy():
-    report = RepairReport(kept_at={STEP: PATH})
-    report.note_step(STEP)
+    report = RepairReport()
+    report.note_step(STEP, PATH)
     (task,) = report.afterwards
     assert report.kept == [("a", PATH)]
     assert [f"a:{PATH}" in command.words for command in task.commands] == [True, True]
