@@ -84,6 +84,7 @@ class HeldLock:
     if another command may have taken it over."""
 
     before: Holder | None = None  # who held it and had stopped
+    taken_over: Holder | None = None  # the same, while the journal has yet to say so
 
     async def confirm(self) -> None:
         """Ask whoever keeps it. A lock of the kernel needs no question."""

@@ -65,7 +65,7 @@ async def hosts_locked(
             )
             # A lock of the kernel was held from this state directory, whose journal has the step.
             if context.wanted.abilities.lock is not LockPlace.KERNEL:
-                context.taken_over = lock.before
+                lock.taken_over = lock.before
         context.lock, context.connection.before_change = lock, lock.confirm
         context.hosts.before_change = lock.require
         try:
@@ -146,7 +146,7 @@ def write_pending_records(context: LockedContext) -> None:
     Call this only after the user has agreed.
     """
     context.state.keep_assumed()
-    if last_holder := context.taken_over:
+    if context.lock is not None and (last_holder := context.lock.taken_over):
         what = f"from {last_holder.owner}, which {interrupted(last_holder)}"
         journal_of(context).write("lock taken over", what, context.clock.now())
-        context.taken_over = None
+        context.lock.taken_over = None

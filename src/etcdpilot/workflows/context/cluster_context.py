@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.generations import Generation
-    from etcdpilot.model.state.locks import Holder
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.model.steps.volume_steps import ChangeVolumes
@@ -81,7 +80,6 @@ class ClusterContext:
     newest_generation: Generation | None = None  # as the last check for outdated copies found it
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
     lock: HeldLock | None = None  # while it is held
-    taken_over: Holder | None = None  # whose expired lock, until the journal says so
     external_identity: Identity | None = None  # as its members report it
     automatic: bool = False  # the change was started by `upkeep run`
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
