@@ -140,7 +140,7 @@ def command_without_hosts(context: ClusterContext, command: str) -> Command:
     return RECOVER
 
 
-def write_pending_records(context: LockedContext) -> None:
+def write_pending_records(context: LockedContext, *, is_automatic: bool = False) -> None:
     """Write the records that were only kept in memory, and journal a takeover of the lock.
 
     Call this only after the user has agreed.
@@ -148,5 +148,6 @@ def write_pending_records(context: LockedContext) -> None:
     context.state.keep_assumed()
     if context.lock is not None and (last_holder := context.lock.taken_over):
         what = f"from {last_holder.owner}, which {interrupted(last_holder)}"
-        journal_of(context).write("lock taken over", what, context.clock.now())
+        journal = journal_of(context, is_automatic=is_automatic)
+        journal.write("lock taken over", what, context.clock.now())
         context.lock.taken_over = None

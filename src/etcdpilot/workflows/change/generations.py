@@ -70,6 +70,7 @@ class StageGenerations:
     context: LockedContext
     on_hosts: HostGenerations
     files: tuple[FileText, ...]
+    is_automatic: bool  # the change was started by `upkeep run`
     needs_steps: bool = False  # without a step, the stage says nothing about `files`
     applies_retention: bool = False  # otherwise, an edit of `keep` in `files` stays pending
     has_begun: bool = False
@@ -162,7 +163,7 @@ class StageGenerations:
             state.write(LINEAGE_SUFFIX, f"-{secrets.token_hex(4)}")
         parent = latest(state, self.on_hosts)
         made = authorship(
-            UPKEEP if context.automatic else state.command, parent, context.clock.now()
+            UPKEEP if self.is_automatic else state.command, parent, context.clock.now()
         )
         before = parent.file if parent else None
         applied = self._with_files(before, files, made)
@@ -188,7 +189,7 @@ class StageGenerations:
             keep_applied(state, applied, files[-1].text)
         if applied is not None and context.wanted.file is not None:
             # No person has seen an edit of `upkeep`. If it vanishes, that is an accident.
-            is_unseen = is_finished and context.automatic and applied.made.command == UPKEEP
+            is_unseen = is_finished and self.is_automatic and applied.made.command == UPKEEP
             note_had(state, context.wanted.file.path, None if is_unseen else applied)
         if self.has_begun or files:
             await publish(context, parent, self.on_hosts, may_replace_others=bool(files))

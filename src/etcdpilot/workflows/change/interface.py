@@ -121,6 +121,11 @@ class Change(Struct, frozen=True):
     show_retention: Limit = no_limit
 
     @property
+    def is_automatic(self) -> bool:
+        """Tell whether `upkeep run` has started this change."""
+        return self.origin is Origin.UPKEEP
+
+    @property
     def applies_retention(self) -> bool:
         """Tell whether this change may narrow the retention of backups. A repair never does."""
         return self.show_retention is not no_limit and not self.repair_id

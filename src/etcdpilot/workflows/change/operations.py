@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import RecordedState
+    from etcdpilot.state.journal import Journal
 
 EMPTY = "empty"  # if waived, a new cluster is created beside backups of its name
 STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
@@ -160,7 +161,9 @@ async def apply(
     agreed: Plan,
     require_going_on: Callable[[int, int], None] | None = None,
     show: Callable[[Event], None] = lambda event: None,
+    *,
     compared: ComparedVoters | None = None,
+    is_automatic: bool = False,
 ) -> AsyncGenerator[Event]:
     """Carry out the steps of an agreed plan, and yield an event as each begins and ends.
 
@@ -175,7 +178,7 @@ async def apply(
 
     context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
-    executor = make_executor(context, recorded)
+    executor = make_executor(context, recorded, journal_of(context, is_automatic=is_automatic))
     executor.compared = compared or executor.compared
     executor.begin(agreed)
 
@@ -221,7 +224,9 @@ def load_records(context: LockedContext, agreed: Plan) -> RecordedState:
     return record_identity(context)
 
 
-def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecutor:
+def make_executor(
+    context: LockedContext, recorded: RecordedState, journal: Journal
+) -> StepExecutor:
     """Return an executor that works on this cluster, under its lock."""
     from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
@@ -231,7 +236,7 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
         context.wanted,
         context.hosts,
         context.state,
-        journal_of(context),
+        journal,
         context.clock,
         context.connection,
         recorded,

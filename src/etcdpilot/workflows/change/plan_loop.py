@@ -293,7 +293,14 @@ async def follow_plan(
 
     plan, record = checked.plan, stage.record
     record.begin(plan)
-    events = operations.apply(stage.context, plan, record.require_going_on, show, checked.compared)
+    events = operations.apply(
+        stage.context,
+        plan,
+        record.require_going_on,
+        show,
+        compared=checked.compared,
+        is_automatic=stage.change.is_automatic,
+    )
     async with aclosing(events):
         async for event in events:
             try:

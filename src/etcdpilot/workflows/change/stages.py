@@ -26,7 +26,7 @@ from etcdpilot.workflows.change.cluster_lock import write_pending_records
 from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
 from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
-from etcdpilot.workflows.change.interface import ChangeOutcome, CheckedPlan, Goal, Origin
+from etcdpilot.workflows.change.interface import ChangeOutcome, CheckedPlan, Goal
 from etcdpilot.workflows.change.lost_hosts import forget_replaced_hosts, record_late_silence
 from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
@@ -42,7 +42,7 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
     configure_context(stage)
     generations = await check_generations(stage, file)
 
-    after_agreement = partial(write_agreed, context, file)
+    after_agreement = partial(write_agreed, stage, file)
     async with (
         leaving_nothing_unpacked(context, stage.change.command),
         ending_with_way_back(context, stage.change, stage.dialog),
@@ -85,7 +85,7 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
         """Confirm the lock, and write the records that waited for the user's agreement."""
         if context.lock is not None and plan.steps:
             await context.lock.require()
-        write_pending_records(context)
+        write_pending_records(context, is_automatic=stage.change.is_automatic)
 
     async with ending_with_way_back(context, stage.change, stage.dialog):
         first, last = await follow_plans(stage, after_agreement)
@@ -104,10 +104,9 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
 
 
 def configure_context(stage: Stage) -> None:
-    """Tell the planners which checks are waived, and the journal who makes the change."""
+    """Tell the planners which checks are waived, and whether the change is part of a repair."""
     stage.context.waived = stage.change.waived
     stage.context.repair_id = stage.change.repair_id
-    stage.context.automatic = stage.change.origin is Origin.UPKEEP
 
 
 async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
@@ -122,11 +121,13 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     require_newest_basis(stage.context, file)
     applies_file = stage.change.goal in (Goal.MATCH_FILE, Goal.RECORD_FILE) or file.differs
     applies_file |= stage.change.command in RESTORES
+    recorder = partial(
+        StageGenerations, stage.context, current, is_automatic=stage.change.is_automatic
+    )
     if not applies_file and reissues_all(stage):
-        return StageGenerations(stage.context, current, (after,), needs_steps=True)
+        return recorder((after,), needs_steps=True)
     applied_files = (before, after) if applies_file else ()
-    narrows = stage.change.applies_retention
-    return StageGenerations(stage.context, current, applied_files, applies_retention=narrows)
+    return recorder(applied_files, applies_retention=stage.change.applies_retention)
 
 
 def require_newest_basis(context: ClusterContext, file: EditedFile) -> None:
@@ -152,8 +153,9 @@ def reissues_all(stage: Stage) -> bool:
     return is_reissue and stage.context.wanted.issues_certificates
 
 
-async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> None:
+async def write_agreed(stage: Stage, file: EditedFile, plan: Plan) -> None:
     """Write the state and the edited cluster file, now that the user has agreed to the plan."""
+    context = stage.context
     if context.lock is not None and (plan.steps or plan.retention or file.differs):
         await context.lock.require()  # it may have been lost while the user was asked
     if file.differs:
@@ -163,7 +165,8 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     for member in context.wanted.members:  # before the record, from which it would run later
         if retired(member.name) in removed.difference(plan.start.unusable):
             await driver_of(context.wanted, member.name, context.hosts).try_successor()
-    write_pending_records(context)  # first: some of them cannot be found again with the edited file
+    # First: some of these records cannot be found again with the edited file.
+    write_pending_records(context, is_automatic=stage.change.is_automatic)
     replace_text(file.path, file.on_disk, file.to_write(file.text))
     abandon_destruction(context, plan)
     # Before the start, so that a member which fails to start is repaired like any other.

@@ -18,7 +18,7 @@ from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import begun
-from etcdpilot.workflows.change.interface import Change, Dialog, Origin
+from etcdpilot.workflows.change.interface import Change, Dialog
 from etcdpilot.workflows.change.lost_hosts import left_out
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ async def ending_with_way_back(
     The timer and `destroy` are exempt: nobody reads what a timer prints, and `destroy` knows its
     way back only after its last rename.
     """
-    if change.origin is Origin.UPKEEP or change.command == "destroy":
+    if change.is_automatic or change.command == "destroy":
         yield
         return
     try:

@@ -81,7 +81,6 @@ class ClusterContext:
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
     lock: HeldLock | None = None  # while it is held
     external_identity: Identity | None = None  # as its members report it
-    automatic: bool = False  # the change was started by `upkeep run`
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
@@ -338,13 +337,13 @@ async def with_addresses_read(
     return wanted
 
 
-def journal_of(context: LockedContext) -> Journal:
+def journal_of(context: LockedContext, *, is_automatic: bool) -> Journal:
     import secrets  # and in the functions that need it: `status` does not
 
     from etcdpilot.state.journal import UPKEEP, Journal
     from etcdpilot.state.lock import user
 
-    by = context.state.places.author(UPKEEP if context.automatic else user())
+    by = context.state.places.author(UPKEEP if is_automatic else user())
     return Journal(context.state, run=context.repair_id or secrets.token_hex(4), by=by)
 
 
