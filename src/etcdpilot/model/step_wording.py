@@ -98,6 +98,12 @@ def in_words_of_cause(step: NextStep) -> NextStep:
     return replace(step, remedy=remedy)
 
 
+def would_hide_way_out(step: NextStep | None, error: EtcdpilotError) -> bool:
+    """Tell whether the error names a command that changes members, and the step names none."""
+    has_way_out = first_repair(error.advice) and not names_single_repair(error.advice)
+    return bool(has_way_out) and isinstance(step, ManualTask) and not first_repair(step.remedy)
+
+
 def add_step(error: EtcdpilotError, step: NextStep, failed: Command) -> None:
     """Add the cluster's next step to the error of the command `failed`, changing it in place.
 

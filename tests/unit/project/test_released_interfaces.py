@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from copy import replace
 from pathlib import Path
@@ -51,7 +52,12 @@ BEHIND_REMOVED_FIELDS = """
 
 
 def broken_names():
-    found = breaks(read_facts(HERE / LATEST / "names.txt"), inspection.names())
+    # The manual shows `client.cluster`, but not the name of its class.
+    released = read_facts(HERE / LATEST / "names.txt")
+    released = {
+        re.sub(r"^python Cluster\b", "python ClusterService", x): released[x] for x in released
+    }
+    found = breaks(released, inspection.names())
     assert set(found) >= REMOVED
     behind = BEHIND_REMOVED_FIELDS.split()
     return [x for x in found if x not in REMOVED and x.split()[1].partition(".")[0] not in behind]

@@ -9,7 +9,7 @@ from functools import partial
 from etcdpilot.features.operator.requests import WITHOUT_PLAN, read_request
 from etcdpilot.model.advice import Advice, Command, Remedy, ShellSyntax, rendered
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.next_step import NextStep, Question, Repair, names_repair
+from etcdpilot.model.next_step import NextStep, Question, Repair, repairs_in
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.pods import pod_name
@@ -40,7 +40,7 @@ def for_reader(advice: Advice, name: ResourceName) -> str:
 
 def step_remedy(step: NextStep, name: ResourceName) -> Remedy:
     """Word the next step with its own command in place of `repair`, if kubectl can request that."""
-    if isinstance(step, Question) and names_repair(step.remedy):
+    if isinstance(step, Question) and "repair" in repairs_in(step.remedy):
         return Remedy(step.text, *(step_remedy(each, name) for each in step.offered))
     if not isinstance(step, Repair) or step.single is None:
         return step.remedy

@@ -18,11 +18,10 @@ from etcdpilot.model.next_step import (
     ManualTask,
     NextStep,
     Repair,
-    first_repair,
     names_single_repair,
 )
 from etcdpilot.model.reports.depth import Depth
-from etcdpilot.model.step_wording import in_words_of_cause, worded_for
+from etcdpilot.model.step_wording import in_words_of_cause, worded_for, would_hide_way_out
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -188,6 +187,4 @@ async def step_after(
             return None
         step = await advised_step(cluster, context, diagnosis)
         # If all members work, a task such as a backup must not replace the error's own way out.
-        has_way_out = first_repair(error.advice) and not names_single_repair(error.advice)
-        is_beside = isinstance(step, ManualTask) and not first_repair(step.remedy)
-        return None if has_way_out and is_beside and diagnosis.quorum.is_complete else step
+        return None if diagnosis.quorum.is_complete and would_hide_way_out(step, error) else step
