@@ -274,7 +274,7 @@ def approve(page, server):
         page.get_by_label("Type dev to confirm").fill("dev")
     form = button.evaluate("({form}) => Object.fromEntries(new FormData(form))")
     button.dblclick(delay=20)
-    expect(page.get_by_role("status").first).to_contain_text("done")
+    expect(page.locator('[data-part="state"]')).to_contain_text("done · began")
     assert page.url.endswith(server.ask("POST", "/c/dev/plan", form)[1]["location"])
     return form
 
