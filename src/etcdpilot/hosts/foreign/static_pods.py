@@ -91,7 +91,8 @@ sync -- "$manifests" || exit
 """
 )
 
-# Prints why the API server of this node is not ready. One that rejects admin.conf counts as ready.
+# Prints why the API server of this node is not ready. One that rejects admin.conf counts as ready,
+# unless it has just started: it forbids everything until it has read the roles.
 API_PROBLEM = (
     FUNCTIONS
     + r"""
@@ -105,7 +106,12 @@ else
     said=$(curl -sSk -m 5 "https://${own:-127.0.0.1:6443}/readyz" 2>&1)
 fi
 case $said in
-ok | *Unauthorized* | *Forbidden* | *'must be logged in'*) ;;
+ok | *Unauthorized* | *'must be logged in'*) ;;
+*Forbidden*)
+    for pid in $(processes_of kube-apiserver); do
+        [ -z "$(find "/proc/$pid" -maxdepth 0 -mmin -1)" ] || echo 'it has not read its roles yet'
+    done
+    ;;
 *'[-]'*) printf 'its check %s fails\n' "$(printf %s "$said" | grep -o '\[-\][^ ]*' | head -n 1 | cut -c 4-)" ;;
 *) printf '%s\n' "${said:-it does not answer}" | tail -n 1 ;;
 esac
