@@ -28,6 +28,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.survivors import (
     Survivor,
@@ -307,7 +308,7 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     state.write(IDENTITY, Identity("abc", token, before.cluster_id, before.member_ids, True))
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
-    cleared = replace(NOTHING_TO_DO, clearance=Mock())
+    cleared = replace(NOTHING_TO_DO, clearance=Mock(spec=Clearance))
     monkeypatch.setattr(recovery, "choose_source", collected := AsyncMock())
     monkeypatch.setattr(restore_plans, "settle_above_all_revisions", AsyncMock())
     monkeypatch.setattr(restore_plans, "observe_before_restore", AsyncMock())

@@ -20,11 +20,11 @@ from etcdpilot.model.spec.files import Files
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.steps import Step
 
 if TYPE_CHECKING:
     from etcdpilot.model.losses import LossReport
-    from etcdpilot.model.reports.clearance import Clearance
 
 
 class PlanningInput(Struct, frozen=True):
@@ -126,6 +126,12 @@ class RetentionCut(Struct, frozen=True):
     not_listed: tuple[str, ...] = ()  # why a store may lose more than these
 
 
+class Permission(Struct, frozen=True):
+    """Says what a plan may do to the data as a whole. The gate accepts only a `Clearance`."""
+
+    effect: DataEffect  # for which the user has called the command, and confirms its plan
+
+
 @dataclass(frozen=True, slots=True)
 class Plan:
     """The steps that change a cluster, with the membership that they start from.
@@ -144,7 +150,7 @@ class Plan:
     loss: LossReport | None = field(default=None, compare=False)  # neither saved nor digested
     retention: RetentionCut | None = None  # it needs consent, also without steps
     # Only the loop that carries out the plan reads these two. They are neither saved nor shown.
-    clearance: Clearance | None = field(default=None, compare=False)  # for the gate
+    clearance: Permission | None = field(default=None, compare=False)  # for the gate
     waiting: Plan | None = field(default=None, compare=False)  # what is left to `apply`
 
     @property

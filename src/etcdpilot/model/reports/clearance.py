@@ -8,8 +8,8 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.next_step import Topic
+from etcdpilot.model.plans.plans import Permission
 from etcdpilot.model.reports.copies import DataCopy, consent_covers
-from etcdpilot.model.steps.step_facts import DataEffect
 
 
 class PlannedLoss(Struct, frozen=True):
@@ -25,15 +25,14 @@ class PlannedLoss(Struct, frozen=True):
         return tuple(map(str, self.writes))
 
 
-class Clearance(Struct, frozen=True):
+class Clearance(Permission, frozen=True):
     """Tells the gate what a command may give up as a whole, and what its planner has found.
 
     Without one, the gate refuses a plan that ends a cluster, replaces its data, or drops a part of
     it. With one, it does not read again what the planner has read.
     """
 
-    effect: DataEffect  # for which the user has called the command, and confirms its plan
-    loss: PlannedLoss = PlannedLoss()  # beyond that, so it needs `consent`
+    loss: PlannedLoss = PlannedLoss()  # beyond its effect, so it needs `consent`
     consent: Consent = NO_CONSENT
     members: tuple[str, ...] | None = None  # whose data it covers; None: of all, read or not
     unread: tuple[str, ...] = ()  # members whose data could not be read

@@ -126,7 +126,7 @@ class QuorumRecovery:
         self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
         inputs = await restore_plans.observe_before_restore(context, self.restore)
         plan = await restore_plans.plan(context, self.restore, inputs)
-        assert plan.clearance is not None
+        assert isinstance(plan.clearance, Clearance)
         plan = replace(plan, clearance=self.narrow_clearance(plan.clearance, self.restore))
         if source is not None and self.collector is not None:
             plan = replace(plan, loss=self.collector.loss)

@@ -26,7 +26,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
+from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History, differences_in
@@ -241,7 +241,7 @@ async def with_clearance_checked(
     Such plans are restores, rebuilds, `destroy` and compactions. Only the data of members that the
     consent does not cover is read. Data that the consent names as unread adds a warning.
     """
-    clearance = plan.clearance
+    clearance = plan.clearance if isinstance(plan.clearance, Clearance) else None
     copies: Sequence[DataCopy] = ()
     uncovered = checks.uncovered(affected, clearance)
     if uncovered:
