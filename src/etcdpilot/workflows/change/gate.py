@@ -1,6 +1,6 @@
 """Checks every plan before it stops, starts, fills or gives up a copy of the data: the gate.
 
-It reads the copies (`member_copies.py`), and lets `planning/checks/copies.py` decide. A plan that
+It reads the copies (`member_copies.py`), and lets `planning/checks/gate.py` decide. A plan that
 would lose a write without consent gets a refusal, which names the answers.
 """
 
@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from copy import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import serving_apart
@@ -17,7 +18,6 @@ from etcdpilot.diagnosing.database.data import different_data
 from etcdpilot.diagnosing.database.histories import split_finding, steps_to_give_up, ways_to_choose
 from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.drivers.registry import driver_of
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -27,18 +27,18 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.given_up import given_up_beside
-from etcdpilot.model.reports.histories import History, differences_in
+from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
-from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import MoveData
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
+from etcdpilot.planning.checks.gate import Readings, gate
 from etcdpilot.planning.checks.general_checks import preceded_by, with_late_comparison
 from etcdpilot.workflows.change.failed_starts import holder_of_deleted_data, locate_member
 from etcdpilot.workflows.change.interface import CheckedPlan
@@ -128,7 +128,7 @@ async def with_copies_checked(
     """Judge a plan that starts, fills or gives up members by the copies of the data."""
     copies = evidence.copies
 
-    # 1. Between histories, only the user chooses.
+    # Between histories, only the user chooses.
     held_back = until_history_is_chosen(plan, affected, evidence, consent)
     if held_back:
         return CheckedPlan(held_back)
@@ -140,31 +140,29 @@ async def with_copies_checked(
     given_up = tuple(given_up_beside(copies, leaving_copies, consent.keeps))
     plan = await with_deleted_files_copied(plan, given_up, context)
 
-    # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
-    has_quorum = any(each.leader for each in copies)
-    if affected.starting and context.wanted.has_hosts and not has_quorum:
-        returned = (*evidence.returned, *await answering_on_left_hosts(context))
-        if refusal := checks.second_cluster_refusal(affected, returned):
-            return CheckedPlan(refused(plan, refusal))
-        if not consent.accepts_loss:
-            plan = await with_backups_compared(plan, context, copies)
+    readings = await read_beyond_members(affected, evidence, context, consent)
+    unread_refusal = partial(unread_data_refusal, evidence=evidence, context=context)
+    return CheckedPlan(gate(plan, affected, readings, consent, unread_refusal), given_up)
 
-    # 3. A new member copies the leader, so the leader must have the right data.
-    if affected.filled:
-        plan = with_difference_settled(plan, affected, evidence)
 
-    # 4. Data that could not be compared is named if it leaves, and copied if it starts. A probe
-    # that has failed proves nothing, so such data leaves only with consent.
-    unread_copies = checks.unread_and_set_aside(plan, affected, copies)
-    if unread_copies and not (plan.refusals or consent.accepts_loss or consent.keeps):
-        return CheckedPlan(refused(plan, unread_data_refusal(unread_copies, evidence, context)))
-    leaving = affected.set_aside
-    if not evidence.managed:
-        leaving |= affected.removed
-    plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(leaving, copies)))
-    if context.wanted.has_hosts and len(plan.start.names) < 2:
-        return CheckedPlan(plan, given_up)  # no leader could overwrite its only member
-    return CheckedPlan(checks.with_copies_kept(plan, affected, copies, consent), given_up)
+async def read_beyond_members(
+    affected: AffectedMembers, evidence: ClusterEvidence, context: ClusterContext, consent: Consent
+) -> Readings:
+    """Complete the evidence. Before a stopped cluster starts, ask its old hosts and its stores."""
+    readings = Readings(evidence, tuple(different_data(evidence)) if affected.filled else ())
+    has_quorum = any(each.leader for each in evidence.copies)
+    if has_quorum or not (affected.starting and context.wanted.has_hosts):
+        return readings
+    returned = (*evidence.returned, *await answering_on_left_hosts(context))
+    readings = replace(readings, returned=returned)
+    if consent.accepts_loss or checks.second_cluster_refusal(affected, returned):
+        return readings
+    from etcdpilot.workflows.context.stored_copies import stored_copies
+
+    hosts = {each.name for each in evidence.copies if each.revision} & context.wanted.names
+    stored = await stored_copies(context, hosts, STORE_SECONDS)
+    ranked = tuple(stored.ranked(context.identity.cluster_id))
+    return replace(readings, stored=ranked, unexamined=stored.unexamined)
 
 
 async def evidence_if_nothing_is_given_up(
@@ -328,68 +326,6 @@ def unread_data_refusal(
         steps = (steps_to_give_up(copy, evidence) for copy in copies)
         remedy = Remedy(remedy, "Or, if you do not need that data, do this first.", *steps)
     return Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
-
-
-async def with_backups_compared(
-    plan: Plan, context: ClusterContext, copies: Sequence[DataCopy]
-) -> Plan:
-    """Refuse to start a cluster whose disks are older than its own backup or recording.
-
-    Each store that could not be examined adds a warning instead.
-    """
-    from etcdpilot.workflows.context.stored_copies import stored_copies
-
-    hosts = {each.name for each in copies if each.revision} & context.wanted.names
-    stored = await stored_copies(context, hosts, STORE_SECONDS)
-    newer = checks.newer_than_quorum(stored.ranked(context.identity.cluster_id), copies)
-    if newer is None:
-        gaps = stored.unexamined.items()
-        warnings = (f"The members were not compared with {place}. {why}" for place, why in gaps)
-        return replace(plan, warnings=(*plan.warnings, *warnings))
-    if newer.kind is CopyKind.RECORDING:
-        restore = Command("restore --at latest")
-    else:
-        restore = Command("restore {}", newer.name)
-    remedy = Remedy(
-        "To get these writes back:",
-        restore,
-        "To start the members without them:",
-        Command("repair --accept-data-loss"),
-    )
-    revisions = ", ".join(f"{each.name} {each.revision}" for each in copies if each.revision)
-    what = f"The data of the members is older than {newer.name}, at revision {newer.revision}."
-    why = f"Their disks may have been reset to a snapshot. Their revisions: {revisions}."
-    refusal = Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
-    return replace(plan, refusals=(refusal,))
-
-
-def with_difference_settled(
-    plan: Plan, affected: AffectedMembers, evidence: ClusterEvidence
-) -> Plan:
-    """Keep a joining member from copying wrong data, if the members' data differs.
-
-    The plan is refused unless a majority of the staying members agrees. The leader sends its
-    database, so one that the others contradict hands over first.
-    """
-    removed_first = set(map(plain_name, affected.removed_first))
-    for difference, finding in zip(differences_in(evidence), different_data(evidence), strict=True):
-        staying = [
-            side for side in difference.sides if not removed_first.issuperset(map(plain_name, side))
-        ]
-        if len(staying) < 2:
-            continue
-        wrong = [each for each in evidence.copies if each.name in difference.outliers]
-        right = [each for each in evidence.copies if each.leader and each not in wrong]
-        if not (wrong and right) or any(map(affected.gives_up, right)):
-            why = f"{listed(tuple(sorted(affected.filled)))} would copy one of them, which may be the wrong one."
-            facts = {"topic": Topic.HISTORY.value}
-            refusal = Refusal(finding.what, why, finding.remedy, finding.rule, facts=facts)
-            return replace(plan, refusals=(refusal,))
-        for outlier in wrong:
-            is_leader = as_hex(outlier.leader) == outlier.member_id
-            if is_leader:
-                plan = preceded_by(plan, [MoveLeader(outlier.name, right[0].name)])
-    return plan
 
 
 async def evidence_for_plan(
