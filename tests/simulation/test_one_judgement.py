@@ -182,6 +182,13 @@ def test_all_are_content_with_a_healthy_cluster(begin, variant):
     assert on_the_dashboard(user)[0] != "bad"
 
 
+def test_a_member_that_answers_is_healthy_although_another_handshake_is_slow(begin):
+    user = begin()
+    user.site.stage.network.handshake_seconds = 2.0
+    status = user.type("status")
+    assert status.code == 0 and "could not be read" not in status.text, status.text
+
+
 @pytest.mark.parametrize("restarts", [0, 1, 2])
 def test_members_that_still_use_the_other_scheme_work(begin, restarts):
     user = begin()

@@ -32,6 +32,7 @@ class Network:
     def __init__(self, world):
         self.world = world
         self.tunnels = []
+        self.handshake_seconds = 0.0  # of a further TLS connection, as on a busy machine
 
     def tunnel(self, host, port):
         """Returns the local port."""
@@ -83,7 +84,9 @@ class Network:
         serves = listener and listener.scheme == "https" and not listener.hangs
         return listener.party.chain if serves else ()
 
-    async def certificate_end(self, endpoint, own):
+    async def certificate_end(self, endpoint, own, seconds):
+        if seconds < self.handshake_seconds:
+            return Unknown("it did not answer in time")
         party = tls.Party(own.ca, own.certificate, own.key)
         outcome, listener = self.meet("https", endpoint.host, endpoint.port, party, endpoint.name)
         if outcome is not Outcome.ACCEPTED:

@@ -19,7 +19,10 @@ MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", 
 
 
 async def certificate_end(
-    endpoint: Endpoint, own: TlsCredentials, make_context: MakeContext = quick_context
+    endpoint: Endpoint,
+    own: TlsCredentials,
+    seconds: float = HANDSHAKE_SECONDS,
+    make_context: MakeContext = quick_context,
 ) -> Known[datetime] | Unknown:
     """Of the certificate that the member uses, which may differ from the file on its disk."""
     own = own.at(endpoint)
@@ -32,15 +35,15 @@ async def certificate_end(
                 ssl=context,
                 server_hostname=endpoint.name or endpoint.host,
             ),
-            scaled(HANDSHAKE_SECONDS) + dialer.opening_seconds(),
+            scaled(seconds) + dialer.opening_seconds(),
         )
     except (ssl.SSLError, ConnectionResetError) as error:
         if make_context is quick_context:  # a proxy may want another curve
-            return await certificate_end(endpoint, own, client_context)
+            return await certificate_end(endpoint, own, seconds, client_context)
         from etcdpilot.observing.probes.same_subject import trusting_its_leaf
 
         if pinned := await trusting_its_leaf(error, endpoint, own):
-            return await certificate_end(endpoint, pinned, client_context)
+            return await certificate_end(endpoint, pinned, seconds, client_context)
         return Unknown(str(error) or "it closed the connection")
     except (TimeoutError, OSError, ValueError) as error:
         return Unknown(str(error) or "it did not answer in time")
