@@ -145,6 +145,18 @@ def test_a_change_waits_while_a_deleted_claim_is_reported(owner):
     assert after(owner)["phase"] == "Healthy"
 
 
+def test_a_deleted_claim_is_not_reported_after_its_end_although_the_quorum_is_lost(owner):
+    kubernetes = owner.world.kubernetes
+    claim = ("PersistentVolumeClaim", in_pods.claim_of(kubernetes, "etcd-1"))
+    kubernetes.delete(kubernetes.objects.get(*claim))
+    assert "POD-009" in str(after(owner, "hours pass"))
+    for member in (1, 2):
+        happen(owner, "delete claim", member)
+    status = after(owner, "hours pass")
+    assert status["approval"]["request"] == "recover quorum"
+    assert "POD-009" not in str(status)
+
+
 def test_a_repair_that_did_not_last_is_proposed(owner):
     after(owner, "fill")
     assert after(owner, "fill")["approval"]["request"] == "nospace"

@@ -20,6 +20,7 @@ from etcdpilot.model.code_names import (
     DIFFERENT_REVISIONS,
     DISK_NEARLY_FULL,
     DRIFTED,
+    EPHEMERAL_DATA,
     HOST_BACKUP_FAILED,
     HOST_PREFIX,
     INTERRUPTED_CHANGE,
@@ -110,7 +111,9 @@ def doctor_result(diagnosis: Diagnosis) -> TaskResult:
         errors = [each.reworded(diagnosis.advice_for(each)) for each in errors]
         errors[0] = errors[0].reworded(ending_with_repair(errors[0].remedy, diagnosis.next_step))
     troubles = tuple(map(Trouble.of, (*errors, *warnings)))
-    skipped = tuple(skipped_checks(diagnosis))
+    # Kubernetes says which claims are deleted, also of members that do not work.
+    claims = tuple(f"{EPHEMERAL_DATA} {name}" for name in diagnosis.evidence.reached_hosts)
+    skipped = tuple(replace(each, except_keys=claims) for each in skipped_checks(diagnosis))
     if errors:
         text = f"found {listed(tuple(dict.fromkeys(each.rule for each in errors)))}"
         return TaskResult(Task.DOCTOR, Outcome.FAILED, text, troubles, skipped)

@@ -11,7 +11,7 @@ from enum import Enum
 from msgspec import Struct
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.code_names import CHANGE_IN_PROGRESS, WRONG_HOST_CLOCK
+from etcdpilot.model.code_names import CHANGE_IN_PROGRESS, EPHEMERAL_DATA, WRONG_HOST_CLOCK
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.json_values import AwareTime
@@ -22,6 +22,7 @@ LOCK = "lock"  # ends it, if another command has the lock
 CLOCK_FIRST = (
     "The clocks of this machine and the hosts differ. Correct that first. Only if this remains:"
 )
+NEXT_CHECK = "Wait until the member can be checked again."
 
 
 class Task(Enum):
@@ -115,12 +116,13 @@ class SkippedCheck(Struct, frozen=True):
     codes: tuple[str, ...] = ()  # only problems whose code begins with one of these
     about: str = ""  # tells its warning from others of this place
     except_codes: tuple[str, ...] = ()  # these were checked nevertheless
+    except_keys: tuple[str, ...] = ()  # and these problems
 
     def covers(self, trouble: Trouble) -> bool:
         """Tell whether the task may have missed this problem."""
         if self.codes and not trouble.code.startswith(self.codes):
             return False
-        if trouble.code.startswith(self.except_codes):
+        if trouble.code.startswith(self.except_codes) or trouble.key in self.except_keys:
             return False
         if not self.place:
             return True
@@ -203,7 +205,15 @@ def problems_after(
         else:
             ended.append(problem.trouble)
     others = [x for x in before if x.task is not task and not ends_with(x, ended)]
-    return (*others, *confirmed, *unconfirmed)
+    return (*others, *confirmed, *(after_claims(each, ended) for each in unconfirmed))
+
+
+def after_claims(problem: OpenProblem, ended: Sequence[Trouble]) -> OpenProblem:
+    """Drop the advice to save a member's deleted claim first, once that claim is gone."""
+    members = (x.key.removeprefix(f"{x.code} ") for x in ended if x.code == EPHEMERAL_DATA)
+    if not any(SkippedCheck(member).covers(problem.trouble) for member in members):
+        return problem
+    return replace(problem, trouble=replace(problem.trouble, remedy=NEXT_CHECK))
 
 
 def ends_with(problem: OpenProblem, ended: Sequence[Trouble]) -> bool:
