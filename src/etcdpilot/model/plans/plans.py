@@ -149,9 +149,11 @@ class Plan:
     continues: bool = False  # the rest can be planned only after these steps
     loss: LossReport | None = field(default=None, compare=False)  # neither saved nor digested
     retention: RetentionCut | None = None  # it needs consent, also without steps
-    # Only the loop that carries out the plan reads these two. They are neither saved nor shown.
+    # Only the loop that carries out the plan reads these. They are neither saved nor shown.
     clearance: Permission | None = field(default=None, compare=False)  # for the gate
     waiting: Plan | None = field(default=None, compare=False)  # what is left to `apply`
+    # If this plan fails, the next one is made without the precaution of this name.
+    precaution: str = field(default="", compare=False)
 
     @property
     def advises_steps_by_hand(self) -> bool:

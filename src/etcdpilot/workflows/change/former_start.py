@@ -6,13 +6,17 @@ back. With a quorum, they get it one at a time.
 
 from __future__ import annotations
 
+from copy import replace
+
 from etcdpilot.clusterfile.settings import settings_of
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.planning.checks.applied_files import differences, is_tunable
 from etcdpilot.planning.commands.up import start_before_edits
 from etcdpilot.planning.converge.side_effects import configures
 from etcdpilot.workflows.change.applied_retention import recorded_file
-from etcdpilot.workflows.context.cluster_context import ClusterContext, FormerStart
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+FORMER_START = "former start"
 
 
 def after_former_start(context: ClusterContext, inputs: PlanningInput, whole: Plan) -> Plan:
@@ -20,15 +24,14 @@ def after_former_start(context: ClusterContext, inputs: PlanningInput, whole: Pl
 
     If that start has failed, the edit may be the cure, and the whole plan is returned.
     """
-    if context.former_start is FormerStart.FAILED:
+    if FORMER_START in context.waived:
         return whole
     if whole.refusals or context.repair_id or not configures(whole):
         return whole
     starting = start_before_edits(inputs) if has_untried_settings(context) else None
     if starting is None:
         return whole
-    context.former_start = FormerStart.PLANNED
-    return starting
+    return replace(starting, precaution=FORMER_START)
 
 
 def has_untried_settings(context: ClusterContext) -> bool:

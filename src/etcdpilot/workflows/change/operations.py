@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.state.journal import Journal
 
@@ -163,6 +164,7 @@ async def apply(
     show: Callable[[Event], None] = lambda event: None,
     *,
     compared: ComparedVoters | None = None,
+    own_units: dict[str, list[FileToWrite]] | None = None,
     is_automatic: bool = False,
 ) -> AsyncGenerator[Event]:
     """Carry out the steps of an agreed plan, and yield an event as each begins and ends.
@@ -180,6 +182,8 @@ async def apply(
     note_newcomers(context.wanted, context.state)
     executor = make_executor(context, recorded, journal_of(context, is_automatic=is_automatic))
     executor.compared = compared or executor.compared
+    if own_units is not None:
+        executor.own_units = own_units
     executor.begin(agreed)
 
     def after_step(done: int, steps: int) -> None:
@@ -245,7 +249,6 @@ def make_executor(
     executor.tell = tell_on_stderr
     executor.lock = context.lock
     executor.is_repair = bool(context.repair_id)
-    executor.own_units = context.own_units  # a later plan may be the one that starts the members
     executor.installed = context.installed
     executor.save_snapshot = context.save_snapshot
     executor.change_volumes = context.change_volumes

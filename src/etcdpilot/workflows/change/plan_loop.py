@@ -7,7 +7,7 @@ from contextlib import aclosing
 from copy import replace
 from datetime import timedelta
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
@@ -16,6 +16,7 @@ from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
+from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.planning.checks.guard_files import without_guard_files
@@ -28,7 +29,7 @@ from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
 from etcdpilot.workflows.change.room import with_room_to_join
 from etcdpilot.workflows.change.way_back import record_given_up
-from etcdpilot.workflows.context.cluster_context import ClusterContext, FormerStart, LockedContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 FRESH = timedelta(seconds=3)
 ATTEMPTS = 5  # plans, if the cluster keeps changing, for example because members are starting
@@ -43,6 +44,8 @@ class Stage(Struct, frozen=True):
     dialog: Dialog
     record: RunRecord
     shows_empty: bool = True  # whether a plan that changes nothing is shown
+    # The units that a restore replaces. A later plan may be the one that starts the members.
+    own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)
 
 
 async def follow_plans(
@@ -82,9 +85,9 @@ async def follow_plans(
             if not plan.continues or is_saved_plan:
                 break
         except ClusterFailed, HostFailed:
-            if context.former_start is not FormerStart.PLANNED or is_saved_plan:
+            if not plan.precaution or is_saved_plan:
                 raise
-            context.former_start = FormerStart.FAILED  # so the next plan tries the edit
+            context.waived |= {plan.precaution}
         except StalePlanError as error:
             needs_repair = isinstance(error, VotersDiffer) and not change.repair_id
             if attempt == attempts or is_saved_plan or needs_repair:
@@ -159,8 +162,6 @@ async def checked_plan(
         cautions = await require_lost(context, change.lost.union(lost_hosts.left_out(context)))
         lost_hosts.assume_lost(context, lost_hosts.hosts_of_members(context, change.lost))
 
-    if context.former_start is FormerStart.PLANNED:
-        context.former_start = FormerStart.NOT_NEEDED
     plan = await change.plan(context)
     plan = await change.limit(context, plan)
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
@@ -299,6 +300,7 @@ async def follow_plan(
         record.require_going_on,
         show,
         compared=checked.compared,
+        own_units=stage.own_units,
         is_automatic=stage.change.is_automatic,
     )
     async with aclosing(events):

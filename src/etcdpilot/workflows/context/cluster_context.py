@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from copy import replace
 from dataclasses import dataclass, field
-from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
@@ -43,7 +42,6 @@ if TYPE_CHECKING:
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.reports.copies import DataCopy
-    from etcdpilot.model.spec.files import FileToWrite
     from etcdpilot.model.state.generations import Generation
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
@@ -53,14 +51,6 @@ if TYPE_CHECKING:
 
 # these warnings about a release are shown only when members are created with it
 RELEASE = "etcd.version"
-
-
-class FormerStart(Enum):
-    """Says what has become of a start with the settings that last ran: see `former_start.py`."""
-
-    NOT_NEEDED = auto()
-    PLANNED = auto()
-    FAILED = auto()
 
 
 @dataclass(eq=False, repr=False)
@@ -76,9 +66,7 @@ class ClusterContext:
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
     written: ClusterSpec | None = None  # as in its file, without what a first start has resolved
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
-    former_start: FormerStart = FormerStart.NOT_NEEDED
     newest_generation: Generation | None = None  # as the last check for outdated copies found it
-    own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
     lock: HeldLock | None = None  # while it is held
     external_identity: Identity | None = None  # as its members report it
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
@@ -89,8 +77,12 @@ class ClusterContext:
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
     left_hosts_asked: bool = False  # whether they are back, which is asked once
-    installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
     access: ClientConfig | None = None  # the way to a cluster of which we have no records
+
+    @property
+    def installed(self) -> tuple[InstalledMember, ...]:
+        """List the members that somebody else has installed, as far as their machines are read."""
+        return self.access.installed if self.access else ()
 
     @property
     def identity(self) -> Identity:
@@ -276,7 +268,6 @@ async def open_without_records(
             hosts_of(wanted),
             connection,
             external_identity=identity,
-            installed=config.installed,
             access=config,
         )
         try:

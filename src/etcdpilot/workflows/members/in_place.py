@@ -116,5 +116,5 @@ async def open_installed(
             hosts_of(wanted),
             connection,
             external_identity=Identity(wanted.name, "", "", (), formed=False),
-            installed=installed,
+            access=config,
         )
