@@ -157,6 +157,16 @@ def test_a_deleted_claim_is_not_reported_after_its_end_although_the_quorum_is_lo
     assert "POD-009" not in str(status)
 
 
+def test_an_outage_is_known_although_the_survivor_calls_its_peers_connected(owner):
+    ids = tuple(each.id for each in owner.world.processes)
+    for member in (1, 2):
+        happen(owner, "delete claim", member)
+    (survivor,) = owner.world.processes
+    survivor.stale_peers = tuple(each for each in ids if each != survivor.id)
+    after(owner)
+    assert owner.conditions["Available"] == "False"
+
+
 def test_a_repair_that_did_not_last_is_proposed(owner):
     after(owner, "fill")
     assert after(owner, "fill")["approval"]["request"] == "nospace"

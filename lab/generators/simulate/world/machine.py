@@ -107,6 +107,7 @@ class Process:
     leader: Process | None = None
     is_ready: bool = False  # it answers clients once it has had a leader
     peers: list[Process] = field(default_factory=list)  # with an open connection
+    stale_peers: tuple[int, ...] = ()  # IDs of ended ones that its metrics still call connected
     has_deleted_data: bool = False  # then closing its database is a defect of the command
 
     @property

@@ -137,6 +137,8 @@ class Socket:
             quota = self.listener.process.options.get("quota-backend-bytes", DEFAULT_QUOTA)
             has_leader = int(self.listener.process.leader is not None)
             page = f"etcd_server_quota_backend_bytes {quota}\netcd_server_has_leader {has_leader}\n"
+            for peer in self.listener.process.stale_peers:
+                page += f'etcd_network_active_peers{{Remote="{peer:x}"}} 1\n'
             return f"HTTP/1.0 200 OK\r\n\r\n{page}".encode()
         if request.startswith(b"GET /version"):
             process = self.listener.process

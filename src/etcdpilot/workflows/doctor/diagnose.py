@@ -95,7 +95,9 @@ async def diagnose_as_needed(context: ClusterContext, meanwhile: Meanwhile) -> S
     except EtcdpilotError as error:  # such as a damaged record that the members do not need
         return replace(status, undiagnosed=error.what)
     has_recovered = diagnosis.quorum.is_complete and not glance.quorum.is_complete
-    if has_recovered or (may_be_electing and diagnosis.quorum.voters):
+    # A survivor's connections outlast its peers, so only their hosts show that they are down.
+    was_unsure = may_be_electing or (glance.quorum.unseen and not glance.quorum.holds)
+    if has_recovered or (was_unsure and diagnosis.quorum.voters):
         return status_of(diagnosis)
     return with_findings_of(diagnosis, status)
 
