@@ -42,6 +42,10 @@ class ScriptBelow(RemoteMachine):
     def _require(self, paths):
         asyncio.run(self.fetch(paths))
 
+    def ask(self, doing, script, *paths):
+        words = ["sh", "-c", script, "sh", *(self.root + each for each in paths)]
+        return subprocess.run(words, capture_output=True, check=True, timeout=60).stdout
+
     async def _script(self, doing, script, mark, pattern, *paths):
         for top in (" /etc/", " /usr/", " /lib/", " /proc/"):
             script = script.replace(top, f" {self.root}{top[1:]}")

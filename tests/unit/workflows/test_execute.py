@@ -131,7 +131,7 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
     before, after = (ONE_DOWN, WELL) if comes_back else (WELL, ONE_DOWN)
     plans = [plan_of(before, STEP), plan_of(after, STEP)]
 
-    async def applied(site: ClusterContext, agreed: Plan, *_) -> AsyncIterator[Event]:
+    async def applied(site: ClusterContext, agreed: Plan, *_, **__) -> AsyncIterator[Event]:
         if agreed.start == before:
             raise StalePlanError("The cluster changed.")
         site.done.append(STEP)
@@ -235,7 +235,7 @@ def test_a_new_local_member_gets_no_port_of_one_that_is_down(file: Path, monkeyp
 
 @pytest.fixture
 def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def applied(site, agreed, *_):
+    async def applied(site, agreed, *_, **__):
         site.done.append(STEP)
         return
         yield

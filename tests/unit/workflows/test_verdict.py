@@ -59,7 +59,7 @@ async def test_a_change_fails_if_a_member_stays_down_after_its_last_step(
 ):
     looks = [ONE_DOWN]
 
-    async def applied(site, agreed, *_):
+    async def applied(site, agreed, *_, **__):
         site.done.append(STEP)
         return
         yield
