@@ -313,17 +313,17 @@ class StepExecutor(StepContext):
 
     def restore_work(self, step: StartMembers | RestoreStep) -> Awaitable[None]:
         """Return the coroutine that carries out this step of a restore."""
-        from etcdpilot.applying import restore_steps
+        from etcdpilot.applying import data_steps, restore_steps
 
         match step:
             case PrepareData():
-                return restore_steps.prepare_data(step, self)
+                return data_steps.prepare_data(step, restore_steps.recorded_restore(self), self)
             case KeepDeletedFiles():
                 return restore_steps.keep_deleted_files(step, self)
             case SwitchToRestoredCluster():
                 return restore_steps.switch_to_restored_cluster(step, self)
             case ActivateRestoredData():
-                return restore_steps.activate_data(step, self)
+                return data_steps.activate_data(step, restore_steps.recorded_restore(self), self)
             case StartMembers():
                 return restore_steps.start_restored(step, self)
             case CancelRestore():

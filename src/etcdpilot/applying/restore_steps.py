@@ -1,15 +1,12 @@
-"""Carries out the steps of a restore: prepare the data, switch the cluster, activate, verify.
+"""Carries out the steps of a restore that switch the cluster, start it, and verify it.
 
 A restore is recorded as begun just before its first stop, and as started just before its first
 start. So no record ever says less than has happened.
 """
 
-import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager, nullcontext, suppress
+from collections.abc import Iterable, Mapping
+from contextlib import nullcontext, suppress
 from copy import replace
-from functools import partial
-from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.data import time_suffix
@@ -30,17 +27,15 @@ from etcdpilot.applying.old_members import (
     require_silence,
     with_old_data,
 )
-from etcdpilot.applying.restored_auth import require_enabled, write_with_auth
+from etcdpilot.applying.restored_auth import require_enabled
 from etcdpilot.applying.services import leaders, start, stop_leader_last
 from etcdpilot.applying.users import record_restored_logins
 from etcdpilot.applying.v2_data import keep_v2_keys
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
-from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, Refused, StalePlanError
@@ -51,14 +46,12 @@ from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.model.state.restore_record import ReplacedCluster, Restore, can_bump, restore_flags
+from etcdpilot.model.state.restore_record import ReplacedCluster, Restore
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
     RESCUED,
-    ActivateRestoredData,
     CancelRestore,
     KeepDeletedFiles,
-    PrepareData,
     ProveRestored,
     SwitchToRestoredCluster,
 )
@@ -75,7 +68,6 @@ from etcdpilot.state.restores import (
     note_kept,
     note_restore,
     note_revision,
-    recovery_folder,
     under_way,
 )
 
@@ -92,73 +84,6 @@ def recorded_restore(context: StepContext) -> Restore:
             code="REF-011",
         )
     return restore
-
-
-async def prepare_data(step: PrepareData, context: StepContext) -> None:
-    """Restore the snapshot into a directory beside each member's data, on all hosts at once.
-
-    The members still run, and keep running if this fails.
-    """
-    restore = recorded_restore(context)
-    async with (
-        with_auth_of_file(restore, context) as with_auth,
-        adapted_to_restore_tool(with_auth, context) as for_tool,
-    ):
-        await gather_all(
-            *(prepare_on(name, for_tool, restore.mark, context) for name in step.members)
-        )
-
-
-@asynccontextmanager
-async def with_auth_of_file(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
-    """Yield the restore with a snapshot that has the users and roles of the cluster file."""
-    if restore.auth is None or not restore.auth.changes:
-        yield restore
-        return
-    write = partial(write_with_auth, auth=restore.auth)
-    async with rewritten(restore, "with-auth.snapshot", write, context) as changed:
-        yield changed
-
-
-@asynccontextmanager
-async def adapted_to_restore_tool(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
-    """Yield the restore in a form that this etcd release's restore tool can carry out.
-
-    If the tool cannot raise the revision, it gets a temporary copy of the snapshot in which that is
-    done.
-    """
-    if not restore.bump or can_bump(context.wanted.version):
-        yield restore
-        return
-    write = partial(write_raised, revision=restore.first_revision)
-    async with rewritten(restore, "raised.snapshot", write, context) as raised:
-        yield replace(raised, bump=0)
-
-
-@asynccontextmanager
-async def rewritten(
-    restore: Restore, name: str, write: Callable[[Path, Path], None], context: StepContext
-) -> AsyncIterator[Restore]:
-    """Yield the restore with a temporary snapshot, which `write` makes from its own."""
-    copy = (recovery_folder(context.state) / name).absolute()
-    try:
-        with writing(copy):
-            await asyncio.to_thread(write, Path(restore.source.path), copy)
-        source = replace(
-            restore.source, path=str(copy), size=copy.stat().st_size, has_checksum=True
-        )
-        yield replace(restore, source=source)
-    finally:
-        copy.unlink(missing_ok=True)
-
-
-async def prepare_on(name: str, restore: Restore, mark: str, context: StepContext) -> None:
-    """Run etcd's snapshot restore for one member, and label the prepared data with `mark`."""
-    peers = tuple(
-        (peer, context.wanted.member(peer).advertise_peer_urls) for peer in restore.members
-    )
-    flags = restore_flags(restore, name, peers)
-    await context.driver(name).restore_data(restore.source, flags, mark)
 
 
 async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> None:
@@ -311,7 +236,7 @@ async def cancel(step: CancelRestore, context: StepContext) -> None:
         context.return_to_cluster(old)
         forget_former_since(context.state, old.cluster_id)
         context.connection.former_ids = former_ids(context.state)
-    await gather_all(*(context.driver(name).discard_restored_data() for name in step.members))
+    await gather_all(*(context.driver(name).clear() for name in step.members))
 
 
 async def disable(
@@ -354,12 +279,6 @@ async def start_restored(step: StartMembers, context: StepContext) -> None:
         await start(step, context, hosts)
     except ClusterFailed as failed:
         await return_to_own_units(step.members, failed, context)
-
-
-async def activate_data(step: ActivateRestoredData, context: StepContext) -> None:
-    """Move the prepared data into the data directory of each member, on all hosts at once."""
-    mark = recorded_restore(context).mark
-    await gather_all(*(context.driver(name).activate_data(mark) for name in step.members))
 
 
 async def prove_restored(step: ProveRestored, context: StepContext) -> None:

@@ -11,9 +11,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from copy import replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.drivers.log_readers import HostLog, LogReader
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
@@ -22,14 +22,14 @@ from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restore_record import RestoreSource
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.hosts.setup.stand_in import StandIn
+    from etcdpilot.model.state.staged_data import SwapState
 
 
-class Driver(ABC):
+class Driver(DataPlace, ABC):
     # Observing.
 
     @abstractmethod
@@ -143,7 +143,7 @@ class Driver(ABC):
         """Stop it, and run this etcd with its data for the time of the block. Yields its host, if
         that is not the member's. Afterwards the member is started again, but not waited for."""
 
-    # Its data.
+    # Its data, besides what a `DataPlace` does.
 
     @abstractmethod
     async def set_aside(self, place: str, suffix: str) -> str:
@@ -153,22 +153,14 @@ class Driver(ABC):
         """Return the size of the volume that it would get, if that has less than `needed` bytes."""
         return ""
 
-    @abstractmethod
-    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
-        """Restore a snapshot next to its data, unless the restore `mark` has already done so.
-        `flags`: of `snapshot restore`."""
+    async def look(self) -> SwapState:
+        from etcdpilot.model.state.staged_data import SwapState  # `status` does not need it
 
-    @abstractmethod
-    async def discard_restored_data(self) -> None:
-        """Give up what `restore_data` has prepared. Can be repeated."""
+        return SwapState(mark=(await self.inspect()).data.prepared)
 
-    @abstractmethod
-    async def activate_data(self, mark: str) -> None:
-        """Make the restored data its own. HostFailed if it has other data."""
-
-    @abstractmethod
-    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
-        """Copy its WAL and its database, or only its last WAL file, to a folder of this machine."""
+    async def block(self) -> None:
+        """Do nothing more: the files with the new identity keep it from starting with old data."""
+        return
 
     @abstractmethod
     async def data_size(self) -> int:

@@ -46,7 +46,8 @@ from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
+from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.rendering import pods
 from etcdpilot.rendering.options import InitialCluster, member_options
 
@@ -445,9 +446,9 @@ class KubernetesDriver(PodData):
 
     # Its data.
 
-    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+    async def stage(self, new: NewMemberData) -> None:
         await require_admission(self.api, await self.objects())
-        await super().restore_data(source, flags, mark)
+        await super().stage(new)
 
     async def set_aside(self, place: str, suffix: str) -> str:
         await self.objects_to_change()

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.host_facts import host_observation, question_for
 from etcdpilot.drivers.interface import Driver
@@ -21,9 +22,11 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.rendering.process_options import running_options
 from etcdpilot.rendering.schedule import timer_unit
+
+if TYPE_CHECKING:
+    from etcdpilot.model.state.staged_data import NewMemberData
 
 # In an env file, a unit or a script: ETCD_INITIAL_CLUSTER_TOKEN="…", --initial-cluster-token=…
 TOKEN = re.compile(r"initial[-_]cluster[-_]token[= ]+[\"']?([^\"'\s\\]+)", re.IGNORECASE)
@@ -137,22 +140,22 @@ class HostDriver(Driver):
         wal = await host.move_aside(paths.wal, suffix)
         return kept or wal
 
-    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+    async def stage(self, new: NewMemberData) -> None:
         restoration = Restoration(
             data=self.member.paths.data,
             programs=self.binaries(),
-            flags=flags,
-            snapshot=source.path,
-            size=source.size,
-            mark=mark,
+            flags=new.flags,
+            snapshot=new.source.path,
+            size=new.source.size,
+            mark=new.mark,
             user=self.member.service.user,
         )
         await (await self.host()).prepare_data(restoration)
 
-    async def discard_restored_data(self) -> None:
+    async def clear(self) -> None:
         await (await self.host()).discard_prepared(self.member.paths.data)
 
-    async def activate_data(self, mark: str) -> None:
+    async def swap(self, mark: str) -> str:
         from etcdpilot.hosts.data_directory import separate_wal
 
         paths, user = self.member.paths, self.member.service.user
@@ -161,8 +164,9 @@ class HostDriver(Driver):
         await (await self.host()).place_data(paths.data, mark, user=user)
         if paths.wal:
             await self._for_wal(separate_wal.PLACE, paths.wal)
+        return ""
 
-    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
+    async def fetch(self, into: Path, *, only_last_wal: bool = False) -> None:
         paths = self.member.paths
         if paths.wal:
             host = await self.hosts.ssh(self.name)

@@ -41,7 +41,7 @@ from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.state.restore_record import RestoreSource, identity_in_flags
+from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.rendering import helper_pods
 from etcdpilot.rendering.pods import pods_of
 
@@ -94,19 +94,19 @@ class PodData(InNamespace, Driver):
 
     # Restoring.
 
-    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+    async def stage(self, new: NewMemberData) -> None:
         await self._require_lock()
-        claim = await self._claim_for(mark)
+        claim = await self._claim_for(new.mark)
         if claim.is_ready:
             return
-        name, taken = self.helpers.new_name("load"), await self._nodes_of_others(mark)
+        name, taken = self.helpers.new_name("load"), await self._nodes_of_others(new.mark)
         parts = helper_pods.filling(self.wanted, self.member, claim.name, claim.directory, taken)
         async with self.helpers.running(name, parts) as pod:
             await self.claims.note(claim, {NODE_ANNOTATION: pod["spec"]["nodeName"]}, claim.state)
-            snapshot, data = Path(source.path), self.member.paths.data
-            await restore_in_pod(self.helpers, name, snapshot, (f"--data-dir={data}", *flags))
+            snapshot, data = Path(new.source.path), self.member.paths.data
+            await restore_in_pod(self.helpers, name, snapshot, (f"--data-dir={data}", *new.flags))
         await self._require_lock()
-        await self.claims.note_ready(await self.claims.note_owner(claim, *identity_in_flags(flags)))
+        await self.claims.note_ready(await self.claims.note_owner(claim, *new.identity))
 
     async def too_small_volume(self, needed: int, *, joins: bool) -> str:
         """Not every StorageClass enforces sizes, so a member may join with one that others have."""
@@ -146,7 +146,7 @@ class PodData(InNamespace, Driver):
         nodes = (x.noted(NODE_ANNOTATION) for x in claims if x.mark == mark and x.is_ready)
         return sorted(filter(None, nodes))
 
-    async def discard_restored_data(self) -> None:
+    async def clear(self) -> None:
         """No member has used such a claim. Whoever may not delete it sets it aside."""
         await self._require_lock()
         for claim in await self.claims.all():
@@ -158,12 +158,12 @@ class PodData(InNamespace, Driver):
             except KubeForbidden:
                 await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
 
-    async def activate_data(self, mark: str) -> None:
+    async def swap(self, mark: str) -> str:
         await self._require_lock()
         claims, name = await self.claims.all(), self.member.name
         current = Claim.current_of(claims)
         if current is not None and current.mark == mark:
-            return
+            return ""
         prepared = (x for x in claims if x.state is pods.ClaimState.PREPARED and x.mark == mark)
         if (ready := next((x for x in prepared if x.is_ready and not x.is_going), None)) is None:
             raise HostFailed(
@@ -175,6 +175,7 @@ class PodData(InNamespace, Driver):
             raise HostFailed(name, f"{name} still has other data, in pvc/{current.name}.")
         await self.claims.set_aside("unused")
         await self.claims.activate(ready)
+        return ""
 
     # Reading.
 
@@ -217,7 +218,7 @@ class PodData(InNamespace, Driver):
 
             yield run
 
-    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
+    async def fetch(self, into: Path, *, only_last_wal: bool = False) -> None:
         data = self.member.paths.data
         async with self._tools_pod("copy") as name:
             try:

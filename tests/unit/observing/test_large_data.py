@@ -273,7 +273,7 @@ class CopyingMember:
     def __init__(self, data, over_ssh):
         self.data, self.over_ssh, self.copied = data, over_ssh, []
 
-    async def copy_data(self, into, *, only_last_wal):
+    async def fetch(self, into, *, only_last_wal):
         if self.over_ssh:
             unpacking = Unpacking(into)
             words = ["sh", "-c", COPY, "sh", unpacking.mark, self.data, "", "yes" * only_last_wal]

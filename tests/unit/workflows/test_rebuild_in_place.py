@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.console.repair.report import report_text
-from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, SWAP, MemberData
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import Busy, ClusterFailed
@@ -80,8 +80,8 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
         await member.send(name, BytesIO(text.encode()))
     assert (safe / "member.repair/db").read_text() == "new"
 
-    await member.run("blocking", BLOCK_STARTS)
-    await member.run("replacing the data in", SWAP)
+    await member.block()
+    assert await member.swap("s") == str(safe / "member.s")
 
     assert (await member.look()).written == WrittenCluster("c1", 7)
     assert (safe / "member.s/snap/db").read_text() == "old"

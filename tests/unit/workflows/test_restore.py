@@ -45,9 +45,9 @@ from etcdpilot.model.state.restore_record import (
     ReplacedCluster,
     RestoreSource,
     can_bump,
-    restore_flags,
 )
 from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.model.steps.restore_steps import (
     KeepDeletedFiles,
     PrepareData,
@@ -361,12 +361,9 @@ def test_the_revision_can_be_increased_only_with_releases_that_support_it(
 
 
 def test_only_a_copied_database_is_restored_without_a_checksum() -> None:
-    cluster = begun()
-    peers = tuple((each.name, each.advertise_peer_urls) for each in cluster.wanted.members)
-    plain = restore_of(cluster)
-    assert "--skip-hash-check=true" not in restore_flags(plain, "a", peers)
-    copied = replace(plain, source=replace(SOURCE, has_checksum=False), bump=5)
-    flags = restore_flags(copied, "a", peers)
+    plain = NewMemberData("a", {"a": ("http://a:2380",)}, "token", SOURCE, 0, "mark", "aside")
+    assert "--skip-hash-check=true" not in plain.flags
+    flags = replace(plain, source=replace(SOURCE, has_checksum=False), bump=5).flags
     assert {
         "--skip-hash-check=true",
         "--bump-revision=5",

@@ -5,13 +5,14 @@ directory with the name of a WAL file blocks the member: etcd neither starts emp
 can it open it.
 """
 
+import os
 import posixpath
 import stat
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from io import BytesIO
+from itertools import batched
 from pathlib import Path
 from typing import BinaryIO
 
@@ -24,8 +25,11 @@ from etcdpilot.hosts.data_directory.deleted_files import keep_open_files
 from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.scripts.script_output import answers
+from etcdpilot.libs.snapshot import patches
+from etcdpilot.libs.snapshot.patches import PatchedFile
 from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
+from etcdpilot.model.state.staged_data import NewMemberData, SwapState
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
 PATIENCE = 600.0
@@ -54,6 +58,7 @@ make_data() { # it may be a link whose target is gone, or the directory in which
     [ -z "$user" ] || { give "$real" && chmod 700 -- "$real"; }
     [ -n "$engine" ] || restorecon -- "$real" >/dev/null 2>&1 || :
 }
+is_done() { [ -e moved ] && [ ! -e "$blocker" ] && [ ! -e blocked ]; }
 block() {
     for each in "$data/member" "$snap" "$wal"; do
         [ -d "$each" ] || { (umask 022 && mkdir -p -- "${each%/*}") && mkdir -- "$each" && give "$each"; } || exit 1
@@ -64,7 +69,7 @@ block() {
 LOOK = (
     STAMPS
     + r"""
-for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
+for each in stamp mark written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
 [ ! -e "$blocker" ] && [ ! -e "$new/blocked" ] || printf 'blocked\0\0'
 [ ! -s "$new/stamp" ] || [ ! -e "${volume:-$data}/member.$(cat -- "$new/stamp")" ] || printf 'moving\0\0'
 [ ! -e "$blocker" ] || printf 'blocker\0\0'
@@ -106,13 +111,18 @@ sync -f . && mv bundle stamp && sync -f .
 """
 BLOCK_STARTS = r"""
 enter
+! is_done || exit 0
 block
 [ -z "$volume" ] || { touch blocked && sync -f .; } # the script may delete the blocker with the data
 """
+# $1 the mark of the staged files. Prints the place of the old ones, if there were any.
 SWAP = r"""
 enter
+[ "$(cat mark 2>/dev/null || cat stamp)" = "$1" ] || { echo "the new data next to $data is missing" >&2; exit 1; }
 put() { [ -n "$volume" ] && ln -fT -- "$@" || mv -fT -- "$@"; } # a link outlasts the script's deletion
 old=${volume:-$data}/member.$(cat stamp)
+say_old() { for each in "$old"/*/*; do [ ! -f "$each" ] || { printf %s "$old"; return; }; done; }
+! is_done || { say_old; exit 0; }
 if [ ! -e moved ]; then
     if [ ! -e "$old" ]; then
         for each in *.wal; do # as etcd allocates it
@@ -141,11 +151,13 @@ for each in *.wal; do [ ! -e "$each" ] || put "$each" "$wal/$each"; done
 [ ! -e id ] || tell_chart "$(cat id)"
 [ ! -e record ] || { chown --reference "$snap" record && put record "$data/member/@RECORD@"; }
 touch -- "$data/member" && sync -f -- . "$wal"
-rmdir -- "$blocker" && rm -f blocked && sync -f -- . "$wal"
+rmdir -- "$blocker" && rm -f blocked && sync -f -- . "$wal" || exit 1
+say_old
 """.replace("@RECORD@", REBUILD_FILE)
 # $1 ends the names of the old files. A link or a mount point stays, and only its content moves.
 VACATE = r"""
 make_data
+rm -rf -- "$new" # beside the blocker, the files of a killed rebuild would look like a begun one
 stamp=$1
 set -- "$wal"/*.wal
 [ "$*" != "$blocker" ] || exit 0
@@ -198,20 +210,8 @@ def parse_data_file(line: str) -> ListedFile:
     return ListedFile(path, int(size), 0, "", stat.S_IFREG, 0.0)
 
 
-@dataclass(frozen=True, slots=True)
-class SwapState:
-    files: tuple[str, ...]  # size, time and path of each
-    stamp: str  # of the repair whose new files are complete
-    has_begun: bool
-    is_done: bool
-    written: WrittenCluster | None = None
-    has_moved_files: bool = False  # at least some of the old ones
-    has_blocker: bool = False
-    listed: tuple[ListedFile, ...] = field(default=(), compare=False)  # with their stamps
-
-
 class MemberData(Struct, frozen=True):
-    """Needs only a shell beside the data. The methods raise HostFailed."""
+    """Is a `DataPlace` that needs only a shell beside the data. The methods raise HostFailed."""
 
     run_script: RunScript
     place: MemberLocation
@@ -251,9 +251,10 @@ class MemberData(Struct, frozen=True):
             bool(said["moving"] or said["moved"]),
             bool(said["blocker"]),
             with_stamps(map(parse_data_file, said["file"]), said),
+            said["stamp"][0] and (said.first("mark") or said["stamp"][0]),
         )
 
-    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
+    async def fetch(self, into: Path, *, only_last_wal: bool = False) -> None:
         for file in (await self.look()).listed:
             folder = "wal" if file.path.endswith(".wal") else "snap"
             name = f"member/{folder}/{posixpath.basename(file.path)}"
@@ -270,7 +271,41 @@ class MemberData(Struct, frozen=True):
         volume = self.bitnami_volume or self.place.data
         return await keep_open_files(run, self.place.name, pid, volume, stamp, inside=True)
 
-    async def stage(self, database: Path, small_files: Mapping[str, bytes], stamp: str) -> None:
+    async def stage(self, new: NewMemberData) -> None:
+        from etcdpilot.hosts.data_directory.new_files import new_files
+
+        if (await self.look()).mark == new.mark:
+            return
+        await self.clear()
+        async with new_files(new) as files:
+            await self.upload(files.database)
+        await self.seal(files.small, new.stamp)
+
+    async def upload(self, database: PatchedFile) -> None:
+        """Send it in pieces, because the shell of a pod or a container takes no stream."""
+        for pieces in batched(database.pieces(), PIECE // patches.PIECE, strict=False):
+            await self.append("db", BytesIO(b"".join(pieces)))
+
+    async def block(self) -> None:
+        await self.run("blocking", BLOCK_STARTS)
+
+    async def swap(self, mark: str) -> str:
+        return os.fsdecode(await self.run("replacing the data in", SWAP, mark))
+
+    async def clear(self) -> None:
+        await self.run("cleaning", CLEAR)
+
+    async def stage_kept(
+        self, snap: Path, wal: Path, member_id: int, written: WrittenCluster, stamp: str
+    ) -> None:
+        """Stage the files of a kept copy on the same machine. `stamp` is also their mark."""
+        await self.run("writing to", COPY_KEPT, str(snap.absolute()), str(wal.absolute()))
+        cluster = f"{written.cluster_id} {written.revision}"
+        await self.seal({"id": b"%x" % member_id, "written": cluster.encode()}, stamp)
+
+    async def stage_files(
+        self, database: Path, small_files: Mapping[str, bytes], stamp: str
+    ) -> None:
         """Put the files of a rebuild beside the data."""
         with database.open("rb") as file:
             await self.append("db", file)

@@ -5,20 +5,21 @@ k3s, k0s and many images have no etcdutl. The formats are the same from etcd 3.4
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import chain
 from pathlib import Path
 
 from google_crc32c import extend
 
-from etcdpilot.libs.identifiers import cluster_id
+from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.libs.replay.machine import ALARMS
-from etcdpilot.libs.replay.members import MEMBERS, REMOVED, as_json
+from etcdpilot.libs.replay.members import CLUSTER, MEMBERS, REMOVED, as_json
 from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.other_buckets import set_progress
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
-from etcdpilot.libs.snapshot.mvcc import KEYS, live_names, records
+from etcdpilot.libs.snapshot.mvcc import KEYS, META, SCHEDULED, live_names, records
+from etcdpilot.libs.snapshot.patches import PatchedFile, patched
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.varint import varint
@@ -56,6 +57,32 @@ def write_raised_snapshot(
         buckets = {name: sorted(table.items()) for name, table in tables.items()}
         keys = chain(kept, [(record_name(revision, 0), b"")])
         write_snapshot(out, {**buckets, KEYS: keys}, with_checksum=with_checksum)
+
+
+def founders_of(peer_urls: Mapping[str, tuple[str, ...]], token: str) -> list[StoredMember]:
+    """Return the members of a new cluster, in the order of their IDs."""
+    founders = (
+        StoredMember(member_id(urls, token), name, urls, (), False)
+        for name, urls in peer_urls.items()
+    )
+    return sorted(founders, key=lambda each: each.id)
+
+
+def member_database(
+    snapshot: Path, members: Sequence[StoredMember], revision: int, compacted: int, sha256: str = ""
+) -> PatchedFile:
+    """Return the database of these members, with the history and the alarms of the snapshot.
+
+    Unless `revision` is 0, it begins there, and etcd compacts it up to `compacted` at its start.
+    """
+    with BoltFile.open(snapshot) as old:
+        tables = {name: old.table(name) for name in (META, CLUSTER)}
+    tables |= {MEMBERS: {b"%x" % x.id: member_json(x) for x in members}, REMOVED: {}}
+    set_progress(tables, SalvagedState(index=len(members), term=TERM))
+    if not revision:
+        return patched(snapshot, tables, None, sha256)
+    tables[META][SCHEDULED] = record_name(compacted, 0)
+    return patched(snapshot, tables, (record_name(revision, 0), b""), sha256)
 
 
 def raft_files(own: StoredMember, members: Sequence[StoredMember]) -> dict[str, bytes]:

@@ -217,6 +217,10 @@ class BoltFile:
         bucket = self.bucket(name)
         return dict(self.items(bucket)) if bucket else {}
 
+    def page(self, number: int) -> tuple[bytes, int, int]:
+        """Read one page with its overflow. Return its bytes, flags and count of elements."""
+        return self._page(number, self._unseen())
+
     def _unseen(self) -> bytearray:
         """A bit for each page that was read. A page that is reached twice is an error: a damaged
         branch could cause an endless loop."""

@@ -74,23 +74,31 @@ def write_snapshot(
 
 
 class PageWriter:
-    def __init__(self, file: BinaryIO, count: ByteCounter = uncounted) -> None:
-        self._file, self._pages, self._count = file, 2, count
+    """Appends pages to a file. `pages` is the number of the next one."""
+
+    def __init__(
+        self,
+        file: BinaryIO,
+        count: ByteCounter = uncounted,
+        *,
+        pages: int = 2,
+        page_size: int = PAGE_SIZE,
+    ) -> None:
+        self._file, self._count = file, count
+        self.pages, self.page_size = pages, page_size
 
     def write_database(self, buckets: Mapping[bytes, Iterable[Item]]) -> None:
-        self._file.seek(2 * PAGE_SIZE)
-        freelist = self._append(page_of(self._pages, FREELIST, [], (), 0))
-        roots = [
-            (name, bbolt.BUCKET.pack(self._tree(buckets[name]), 0)) for name in sorted(buckets)
-        ]
-        root = self._tree(roots, bbolt.BUCKET_FLAG)
+        self._file.seek(2 * self.page_size)
+        freelist = self.append(page_of(self.pages, FREELIST, 0, b"", self.page_size))
+        roots = [(name, bbolt.BUCKET.pack(self.tree(buckets[name]), 0)) for name in sorted(buckets)]
+        root = self.tree(roots, bbolt.BUCKET_FLAG)
         self._file.seek(0)
         for number in (0, 1):
             self._file.write(
-                meta_page(number, bbolt.Meta(PAGE_SIZE, root, self._pages, number, freelist))
+                meta_page(number, bbolt.Meta(self.page_size, root, self.pages, number, freelist))
             )
 
-    def _tree(self, items: Iterable[Item], flags: int = 0) -> int:
+    def tree(self, items: Iterable[Item], flags: int = 0) -> int:
         """Returns its root."""
         level = self._leaves(items, flags)
         while len(first := list(islice(level, 2))) > 1:
@@ -100,18 +108,18 @@ class PageWriter:
     def _leaves(self, items: Iterable[Item], flags: int) -> Iterator[Child]:
         """A leaf grows into further pages until at most an eighth of it is unused."""
         leaf: list[Item] = []
-        used, previous = bbolt.PAGE.size, b""
+        used, previous, page_size = bbolt.PAGE.size, b"", self.page_size
         for item in items:
             key, value = item
             if key <= previous:
                 raise ValueError(f"the key {key!r} does not sort after {previous!r}")
-            needed, free = LEAF_ELEMENT.size + len(key) + len(value), -used % PAGE_SIZE
+            needed, free = LEAF_ELEMENT.size + len(key) + len(value), -used % page_size
             if needed > free and 8 * free <= used + free:
-                yield leaf[0][0], self._append(leaf_page(self._pages, leaf, flags))
+                yield self.leaf(leaf, flags)
                 leaf, used = [], bbolt.PAGE.size
             leaf.append(item)
             used, previous = used + needed, key
-        yield (leaf[0][0] if leaf else b"", self._append(leaf_page(self._pages, leaf, flags)))
+        yield self.leaf(leaf, flags)
 
     def _branches(self, children: Iterable[Child]) -> Iterator[Child]:
         """Each gets at least two children. With one, etcd starts, but panics in a compaction."""
@@ -119,41 +127,40 @@ class PageWriter:
         for child in children:
             waiting.append(child)
             if len(waiting) == CHILDREN + 2:
-                yield waiting[0][0], self._append(branch_page(self._pages, waiting[:CHILDREN]))
+                yield self.branch(waiting[:CHILDREN])
                 del waiting[:CHILDREN]
-        yield waiting[0][0], self._append(branch_page(self._pages, waiting))
+        yield self.branch(waiting)
 
-    def _append(self, page: bytes) -> int:
-        number = self._pages
+    def leaf(self, items: list[Item], flags: int = 0) -> Child:
+        elements, position = [], LEAF_ELEMENT.size * len(items)
+        for key, value in items:
+            elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
+            position += len(key) + len(value) - LEAF_ELEMENT.size
+        content = b"".join((*elements, *chain.from_iterable(items)))
+        page = page_of(self.pages, bbolt.LEAF, len(items), content, self.page_size)
+        return items[0][0] if items else b"", self.append(page)
+
+    def branch(self, children: list[Child]) -> Child:
+        elements, position = [], BRANCH_ELEMENT.size * len(children)
+        for key, child in children:
+            elements.append(BRANCH_ELEMENT.pack(position, len(key), child))
+            position += len(key) - BRANCH_ELEMENT.size
+        content = b"".join((*elements, *(key for key, _ in children)))
+        page = page_of(self.pages, bbolt.BRANCH, len(children), content, self.page_size)
+        return children[0][0], self.append(page)
+
+    def append(self, page: bytes) -> int:
+        number = self.pages
         self._file.write(page)
         self._count(len(page))
-        self._pages += len(page) // PAGE_SIZE
+        self.pages += len(page) // self.page_size
         return number
 
 
-def leaf_page(number: int, items: list[Item], flags: int) -> bytes:
-    elements, position = [], LEAF_ELEMENT.size * len(items)
-    for key, value in items:
-        elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
-        position += len(key) + len(value) - LEAF_ELEMENT.size
-    return page_of(number, bbolt.LEAF, elements, chain.from_iterable(items), position)
-
-
-def branch_page(number: int, children: list[Child]) -> bytes:
-    elements, position = [], BRANCH_ELEMENT.size * len(children)
-    for key, child in children:
-        elements.append(BRANCH_ELEMENT.pack(position, len(key), child))
-        position += len(key) - BRANCH_ELEMENT.size
-    return page_of(number, bbolt.BRANCH, elements, (key for key, _ in children), position)
-
-
-def page_of(
-    number: int, kind: int, elements: list[bytes], texts: Iterable[bytes], length: int
-) -> bytes:
-    """`length` is that of the texts."""
-    used = bbolt.PAGE.size + LEAF_ELEMENT.size * len(elements) + length
-    header = bbolt.PAGE.pack(number, kind, len(elements), (used - 1) // PAGE_SIZE)
-    return b"".join((header, *elements, *texts, bytes(-used % PAGE_SIZE)))
+def page_of(number: int, kind: int, count: int, content: bytes, page_size: int) -> bytes:
+    used = bbolt.PAGE.size + len(content)
+    header = bbolt.PAGE.pack(number, kind, count, (used - 1) // page_size)
+    return b"".join((header, content, bytes(-used % page_size)))
 
 
 def meta_page(number: int, meta: bbolt.Meta) -> bytes:

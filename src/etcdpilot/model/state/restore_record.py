@@ -297,36 +297,3 @@ def can_bump(version: Version | None) -> bool:
         return False
     first = {(3, 4): Version(3, 4, 27), (3, 5): Version(3, 5, 10)}
     return version >= first.get(version.line, Version(3, 6, 0))
-
-
-def restore_flags(
-    restore: Restore, member: str, peers: tuple[tuple[str, tuple[str, ...]], ...]
-) -> tuple[str, ...]:
-    """Return the options of `snapshot restore` for one member, except file and data directory."""
-    entries: list[str] = []
-    for name, urls in peers:
-        entries += (f"{name}={url}" for url in urls)
-    cluster = ",".join(entries)
-    own = dict(peers)[member]
-    flags = [
-        f"--name={member}",
-        f"--initial-cluster={cluster}",
-        f"--initial-cluster-token={restore.token}",
-        f"--initial-advertise-peer-urls={','.join(own)}",
-    ]
-    if restore.bump:
-        flags += [f"--bump-revision={restore.bump}", "--mark-compacted=true"]
-    if not restore.source.has_checksum:
-        flags.append("--skip-hash-check=true")
-    return tuple(flags)
-
-
-def identity_in_flags(flags: tuple[str, ...]) -> tuple[str, str]:
-    """Return the IDs of the cluster and of the member that these options of a restore lead to."""
-    given = dict(flag.removeprefix("--").split("=", 1) for flag in flags)
-    peer_urls: dict[str, tuple[str, ...]] = {}
-    for entry in given["initial-cluster"].split(","):
-        name, url = entry.split("=", 1)
-        peer_urls[name] = (*peer_urls.get(name, ()), url)
-    cluster, ids = identity_of(peer_urls, given["initial-cluster-token"])
-    return cluster, dict(ids)[given["name"]]

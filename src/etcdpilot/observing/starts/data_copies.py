@@ -7,10 +7,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.data_directory.local_copy import copy_without_links, is_unchanged
-from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.data_directory.wal_extent import has_entry, log_end
 from etcdpilot.libs.wal.entries import WalEntries, entries_in
 from etcdpilot.libs.wal.v2_keys import v2_keys_in
@@ -24,12 +23,12 @@ from etcdpilot.observing.starts.data_files import read_entries
 
 @asynccontextmanager
 async def copy_of_data(
-    driver: Driver | MemberData, folder: Path, *, only_last_wal: bool = False
+    place: DataPlace, folder: Path, *, only_last_wal: bool = False
 ) -> AsyncIterator[Path]:
     """`folder` is deleted afterwards."""
     shutil.rmtree(folder, ignore_errors=True)
     try:
-        await driver.copy_data(folder / "data", only_last_wal=only_last_wal)
+        await place.fetch(folder / "data", only_last_wal=only_last_wal)
         yield folder / "data"
     finally:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
@@ -49,12 +48,12 @@ async def read_at_rest[T](data: Path, read: Callable[[], Awaitable[T]]) -> T:
     return await read()
 
 
-async def end_of_log(driver: Driver | MemberData, folder: Path) -> LogEnd:
+async def end_of_log(place: DataPlace, folder: Path) -> LogEnd:
     """Read how far a member's log goes. Its last file tells that, unless it has no entry yet."""
-    async with copy_of_data(driver, folder, only_last_wal=True) as data:
+    async with copy_of_data(place, folder, only_last_wal=True) as data:
         if await asyncio.to_thread(has_entry, data / "member" / "wal"):
             return await asyncio.to_thread(log_end, data / "member" / "wal")
-    async with copy_of_data(driver, folder) as data:
+    async with copy_of_data(place, folder) as data:
         return await asyncio.to_thread(log_end, data / "member" / "wal")
 
 

@@ -82,7 +82,7 @@ async def remove_from(name: str, context: LockedContext) -> bool:
         return False
     try:
         async with asyncio.timeout(REMOVAL_SECONDS):
-            await driver_of(context.wanted, name, context.hosts).discard_restored_data()
+            await driver_of(context.wanted, name, context.hosts).clear()
     except EtcdpilotError, TimeoutError:
         return False
     return True

@@ -40,6 +40,7 @@ class DataDirectory:
         }
         return said(
             ("stamp", stamp),
+            ("mark", staged.get("mark", b"").decode()),
             ("written", staged.get("written", b"").decode()),
             *((word, "") for word, holds in signs.items() if holds),
             *(("file", f"{each.size} {each.changed:.9f} {each.path}") for each in files),
@@ -68,26 +69,31 @@ class DataDirectory:
         staged["stamp"] = stamp.encode()
 
     def block(self):
-        self.enter()
-        self.machine.blocked.add(self.path)
+        if "moved" not in self.enter():
+            self.machine.blocked.add(self.path)
 
-    def swap(self):
+    def swap(self, mark):
         """Only etcd's own files move, so the notes in `member` stay."""
         staged, places = self.enter(), self.machine.data
+        if staged.get("mark", staged.get("stamp")) != mark.encode():
+            raise self.host.failed(f"the new data next to {self.path} is missing")
+        aside = self.aside(staged["stamp"].decode())
         if "moved" not in staged:
+            if not self.is_blocked:
+                raise self.host.failed("rmdir: failed to remove the blocker")
             old = places.get(self.path)
             notes = old.notes if old else {}
-            self.move_data_to(self.aside(staged["stamp"].decode()))
+            self.move_data_to(aside)
             new = places[self.path] = data_from(self.world, staged)
             new.notes = notes | {REBUILD_FILE: staged["record"]} if "record" in staged else notes
             staged["moved"] = b""
             if old:
                 old.notes = {}
-        if not self.is_blocked:
-            raise self.host.failed("rmdir: failed to remove the blocker: No such file or directory")
-        self.machine.blocked.remove(self.path)
+        self.machine.blocked.discard(self.path)
+        return aside.encode() if places.get(aside) else b""
 
     def vacate(self, stamp):
+        self.remove_staged()
         places = self.machine.data
         if self.is_blocked and not places.get(self.path):
             return

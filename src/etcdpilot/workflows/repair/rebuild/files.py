@@ -1,17 +1,14 @@
 """Reads and changes the data files of all members of a rebuild. Each function can be repeated."""
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.member_data import (
-    CLEAR,
-    COPY_KEPT,
     MemberData,
-    SwapState,
     new_stamp,
 )
 from etcdpilot.hosts.scripts.file_stamps import are_same
@@ -24,6 +21,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
+from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack
@@ -69,19 +67,14 @@ def are_unchanged(before: States, after: States) -> bool:
     return is_proven and before == after
 
 
-async def run_on(members: Members, names: Iterable[str], doing: str, script: str) -> None:
-    """Run a shell script beside the data of these members at once. `doing` words its errors."""
-    await gather_all(*(members[name].run(doing, script) for name in names))
-
-
 async def clear(members: Members, states: States) -> None:
     """Remove a rebuild's temporary files, first from the members on which it has begun.
 
     If only those members kept theirs, the next run would finish it without the others.
     """
     begun = [name for name, state in states.items() if state.has_begun]
-    await run_on(members, begun, "cleaning", CLEAR)
-    await run_on(members, (name for name in states if name not in begun), "cleaning", CLEAR)
+    await gather_all(*(members[name].clear() for name in begun))
+    await gather_all(*(members[name].clear() for name in states if name not in begun))
 
 
 @dataclass(frozen=True)
@@ -166,7 +159,7 @@ async def stage(new: NewCluster, disks: Disks, states: States) -> str:
     uploads = []
     for founder in founders:
         files = raft_files(founder, founders) | {"id": b"%x" % founder.id, **shared}
-        uploads.append(disks.members[founder.name].stage(new.database, files, stamp))
+        uploads.append(disks.members[founder.name].stage_files(new.database, files, stamp))
     await gather_all(*uploads)
     return stamp
 
@@ -176,7 +169,5 @@ async def stage_kept(kept: FilesToPutBack, disks: Disks, states: States) -> str:
     (member,), stamp = disks.members.values(), new_stamp()
     await clear(disks.members, states)
     await disks.require_room(kept.snap / "db")
-    await member.run("writing to", COPY_KEPT, str(kept.snap.absolute()), str(kept.wal.absolute()))
-    written = f"{kept.cluster.cluster_id} {kept.cluster.revision}"
-    await member.seal({"id": b"%x" % kept.member_id, "written": written.encode()}, stamp)
+    await member.stage_kept(kept.snap, kept.wal, kept.member_id, kept.cluster, stamp)
     return stamp

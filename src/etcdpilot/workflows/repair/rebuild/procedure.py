@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, SWAP, new_stamp
+from etcdpilot.hosts.data_directory.member_data import new_stamp
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, StalePlanError
@@ -101,10 +101,10 @@ async def rebuild_in_place(
         async with steps.taking(VolumeAction.BLOCK):
             await gather_all(*map(site.supervisor.stop, site.units(waiting)))
             for name in waiting:  # in turn: after a failure, the rest can still start
-                await members[name].run("blocking", BLOCK_STARTS)
+                await members[name].block()
         async with steps.taking(VolumeAction.SWAP):
             try:
-                await files.run_on(members, waiting, "replacing the data in", SWAP)
+                await gather_all(*(members[name].swap(staged[name].mark) for name in waiting))
             finally:
                 await note_old_data(site, stamp, report, state)
         note_swap(site, before, staged, report)

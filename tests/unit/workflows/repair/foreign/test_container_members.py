@@ -5,7 +5,7 @@ from copy import replace
 from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
 from etcdpilot.diagnosing.database.histories import answering_copies
-from etcdpilot.hosts.data_directory.member_data import BLOCKER, SwapState
+from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.edits import FileEdit, ServiceEdit
@@ -15,6 +15,7 @@ from etcdpilot.model.repair_picture import Cure, Data, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import HostInspection
+from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign import foreign_members, volume_members

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnosis_of
-from etcdpilot.hosts.data_directory.member_data import STAGING, SwapState
+from etcdpilot.hosts.data_directory.member_data import STAGING
 from etcdpilot.model.consent import NO_CONSENT
 from etcdpilot.model.next_step import Means
 from etcdpilot.model.reports.clearance import open_topic
@@ -16,6 +16,7 @@ from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.rebuild_record import RebuildRecord
+from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.workflows.doctor import earlier_repairs
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step

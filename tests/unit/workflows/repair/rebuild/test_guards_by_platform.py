@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.hosts.data_directory.member_data import BLOCK_STARTS, BLOCKER
+from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.kube.interface import LEASE
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.advice import Command
@@ -230,8 +230,8 @@ async def start_after_stop(broken):
 async def interruption_and_old_cluster(broken):
     """A member that the rebuild has not read is back, so the blocked one keeps its old data."""
     before, data = broken.files(), broken.data()["old"]
-    await data.stage(broken.database(), {}, "aside-1")
-    await data.run("blocking", BLOCK_STARTS)
+    await data.stage_files(broken.database(), {}, "aside-1")
+    await data.block()
     await broken.rebuild()
     assert "called off" in broken.told
     assert broken.files() == before and not (Path(data.place.wal) / BLOCKER).exists()
