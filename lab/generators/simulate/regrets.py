@@ -110,9 +110,9 @@ def in_place(words, backup):
     """Return the command that does the same for members without a cluster file."""
     match words:
         case ("restore", "latest", *rest):
-            return ("repair", "--rebuild", "--accept-data-loss", "--backup", backup, *rest)
+            return ("restore", backup, *rest, "--yes")
         case ("restore", *rest):
-            return ("undo", *rest)
+            return ("restore", *rest, "--yes")
         case ("recover", "quorum" | "data", *rest):
             return ("repair", "--rebuild", *rest)
     return words

@@ -87,6 +87,7 @@ def repair(
     from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.libs.request_log import is_tracing
+    from etcdpilot.workflows.context.kept_copies import names_kept_copy
     from etcdpilot.workflows.repair.interface import RepairRun
 
     if wal_dir and not data_dir:
@@ -106,6 +107,7 @@ def repair(
     )
     with scratch_folder() if dry_run else nullcontext() as scratch:
         run = RepairRun(terminal, answers, adoption, backup, dry_run, scratch, tools_image)
+        run.restores = bool(backup and allowed["rebuild"] and names_kept_copy(backup))
         report = run.report
         try:
             with screen.heartbeat.beating(began, err=call.wants_json), run.cleanup:

@@ -1,11 +1,8 @@
 """Defines the command `restore`, which restores a whole cluster from a snapshot."""
 
-from collections.abc import Sequence
-from itertools import takewhile
-
 import click
 
-from etcdpilot.console.groups import flag
+from etcdpilot.console.groups import flag, spelling_of
 from etcdpilot.console.recovery.backup_stores import with_keys, with_store
 from etcdpilot.console.recovery.moments import IGNORE_HASH, at_option, one_moment, revision_option
 from etcdpilot.console.recovery.restores import (
@@ -17,46 +14,32 @@ from etcdpilot.console.recovery.restores import (
 )
 from etcdpilot.console.recovery.state_copies import TRUST_STATE_COPY
 from etcdpilot.console.selecting.completion import complete_backups
-from etcdpilot.console.selecting.endpoints import split
-from etcdpilot.console.selecting.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.selecting.options import MEANT
-from etcdpilot.model.advice import Command, Placeholder, Remedy
-from etcdpilot.model.errors import SpecError
+from etcdpilot.console.selecting.endpoints import ClusterOptions
+from etcdpilot.console.selecting.invocation import (
+    DIFF,
+    ENDPOINTS,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
 from etcdpilot.model.moments import PastMoment
 
-
-class RestoreCommand(click.Command):
-    """Answers --host, which other commands take, with the ways that need no cluster file."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        words = [part for word in args for part in word.split("=", 1)]
-        try:
-            return super().parse_args(ctx, args)
-        except click.NoSuchOption as error:
-            if error.option_name != "--host":
-                raise
-        after = words[words.index("--host") + 1 :]
-        named = takewhile(lambda word: not word.startswith("-") and word != "latest", after)
-        raise needs_cluster_file(split(",".join(named)))
+# These are about the cluster file, its state directory or its record of a restore.
+NEED_FILE = (
+    "into",
+    "trust_state_copy",
+    "without_state",
+    "with_former_cas",
+    "rehearse",
+    "cancel",
+    "keep_revisions",
+)
 
 
-def needs_cluster_file(hosts: Sequence[str]) -> SpecError:
-    named = list(hosts) or Placeholder("HOST…")
-    return SpecError(
-        "`restore` needs a cluster file, and does not take --host.",
-        remedy=Remedy(
-            "To bring deleted keys back from the members' own snapshots:",
-            Command("kv undo PREFIX --backup latest --only-missing --host {}", named),
-            "If the cluster is down:",
-            Command("repair --host {}", named),
-            "To replace all its data, write a cluster file first:",
-            Command("adopt {} > cluster.yaml", named),
-            Command("restore latest"),
-        ),
-    )
-
-
-@click.command(cls=RestoreCommand)
+@click.command()
 @shared(FILE, OUTPUT)
 @click.argument(
     "snapshot_name", metavar="[FILE|NAME|latest]", required=False, shell_complete=complete_backups
@@ -89,6 +72,8 @@ def needs_cluster_file(hosts: Sequence[str]) -> SpecError:
 @CONFIRMED
 @MEANT
 @shared(EVENTS, DIFF)
+@TOOLS_IMAGE
+@shared(ENDPOINTS)
 def restore(
     call: Invocation,
     url: str | None,
@@ -109,6 +94,7 @@ def restore(
     without_auth: bool,
     details: bool,
     meant: str | None,
+    tools_image: str,
 ) -> None:
     """Restore the whole cluster from a backup, or to a recorded moment. The cluster loses
     everything that was written after that.
@@ -120,6 +106,9 @@ def restore(
     directory, whose WAL is applied. If the hosts and the state are lost, the state comes from the
     store too.
 
+    With --host or --pods, it replaces only the data of members that something else runs, and needs
+    no cluster file.
+
     Without FILE or a moment, a restore that was interrupted after its first stop continues.
     To bring back only some keys, see
     `kv undo`.
@@ -128,6 +117,25 @@ def restore(
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
     moment = one_moment(at, revision, snapshot_name)
+    if call.external.hosts.hosts or call.external.pods.pods:
+        from etcdpilot.console.repair.restore_terminal import RestoreTerminal
+
+        refuse_options_for_file()
+        source = snapshot_name or ("the recorded moment" if moment else None)
+        terminal = RestoreTerminal(
+            call,
+            call.dry_run,
+            tools_image=tools_image,
+            source=source,
+            moment=moment,
+            store=url,
+            ignore_hash=ignore_hash,
+            meant=meant,
+        )
+        terminal.restore(shows_details=details)
+        return
+    if call.external != ClusterOptions():
+        raise click.UsageError("--endpoints, --user and the certificates need --host or --pods.")
     if cancel:
         if snapshot_name or moment or rehearse or lost:
             raise click.UsageError("--cancel takes no backup, moment, --rehearse or --lost.")
@@ -162,3 +170,13 @@ def restore(
         if is_own_backup:
             restore_run.find_state(is_trusted=trust_state_copy, rehearse=rehearse)
         restore_run.run()
+
+
+def refuse_options_for_file() -> None:
+    """Raise UsageError for an option that has no meaning without a cluster file."""
+    ctx = click.get_current_context()
+    for option in ctx.command.params:
+        if option.name in NEED_FILE and ctx.params[option.name]:
+            raise click.UsageError(
+                f"{spelling_of(option)} needs a cluster file, and no --host or --pods."
+            )

@@ -1,6 +1,6 @@
 """`undo`: finds the data from before an event, and runs the command that goes back to it.
 
-That command is `restore`, `repair --rebuild` or `kv undo`, with its own question and guards.
+That is a restore, or `kv undo` for only the missing keys. It takes the options that they advise.
 """
 
 from __future__ import annotations
@@ -12,15 +12,21 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import repeat_only_options, say, selection
-from etcdpilot.console.groups import OPENED_COPY, SPARES_KUBERNETES, flag, run_in_place
+from etcdpilot.console.groups import (
+    OPENED_COPY,
+    SPARES_KUBERNETES,
+    flag,
+    run_in_place,
+)
 from etcdpilot.console.habits import ShortName
+from etcdpilot.console.recovery.backup_stores import decrypt_with, without_signature
 from etcdpilot.console.recovery.restores import DETAILS, LOST, WITHOUT_AUTH
 from etcdpilot.console.selecting import invocation
 from etcdpilot.console.selecting.endpoints import ClusterOptions
 from etcdpilot.console.selecting.options import MEANT, TOOLS_IMAGE
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK, WOULD_LOSE_WRITES
+from etcdpilot.model.code_names import CONFIRMATION_MISSING, NO_WAY_BACK
 from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
@@ -29,6 +35,7 @@ if TYPE_CHECKING:
 
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
 DIRECTORIES = ("--data-dir", "--wal-dir")
+LOGIN = ("--user",)  # the restore of a cluster file logs in by itself
 MISSING_KEYS = (
     "Keys that were deleted on purpose come back too. Overwritten keys keep their present values."
 )
@@ -46,7 +53,13 @@ MISSING_KEYS = (
 @WITHOUT_AUTH
 @click.option("--data-dir", type=FOLDER, help="Go back in a stopped member's data directory.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
-@flag("--accept-data-loss", hidden=True)
+@flag(
+    "--drop-leases", help="With --only-missing: also keys whose lease has ended. They never expire."
+)
+@flag("--include-leased", help="With --only-missing: also keys that have a lease.")
+@flag("--accept-data-loss", help="With --only-missing: go on if the way back cannot be saved.")
+@decrypt_with
+@without_signature
 @MEANT
 @TOOLS_IMAGE
 @invocation.shared(invocation.ENDPOINTS)
@@ -58,7 +71,6 @@ def undo(
     dry_run: bool,
     data_dir: str | None,
     wal_dir: str | None,
-    meant: str | None,
     tools_image: str,
     **_: object,
 ) -> None:
@@ -71,10 +83,7 @@ def undo(
     from etcdpilot.console.recovery.undo_choice import copy_to_go_back_to, event_named
     from etcdpilot.console.recovery.undo_events import history_document, history_of, history_text
 
-    if wal_dir and not data_dir:
-        raise click.UsageError("--wal-dir needs --data-dir.")
-    if lists and (name or only_missing):
-        raise click.UsageError("--list takes no name, and no --only-missing.")
+    require_matching_options()
     # The endpoints beside --data-dir are those of the cluster that gets the missing keys.
     searched = replace(call, external=ClusterOptions()) if data_dir and only_missing else call
     if data_dir:
@@ -98,19 +107,54 @@ def undo(
     if data_dir and not copy.startswith("/"):
         copy = copy.partition(":")[2] or copy
 
-    if only_missing:
-        say(wrapped("! ", MISSING_KEYS))
-        click.get_current_context().meta[SPARES_KUBERNETES] = True
-        words = ["kv", "undo", "", "--backup", copy, "--only-missing"]
-    else:
-        words = going_back_to(copy, history, meant, is_agreed=call.yes)
     confirmed = undo_with(name or copy, "--yes")  # while the typed options are still these
     try:
-        run_in_place(words, without=DIRECTORIES if only_missing else ())
+        if only_missing:
+            say(wrapped("! ", MISSING_KEYS))
+            click.get_current_context().meta[SPARES_KUBERNETES] = True
+            run_in_place(["kv", "undo", "", "--backup", copy, "--only-missing"], DIRECTORIES)
+        else:
+            restore_copy(call, copy, history)
     except Refused as refusal:
-        if not call.yes and refusal.code in (CONFIRMATION_MISSING, WOULD_LOSE_WRITES):
+        if not call.yes and refusal.code == CONFIRMATION_MISSING and "topic" not in refusal.facts:
             refusal.advice = Remedy("To go back without a question:", confirmed)
         raise
+
+
+def require_matching_options() -> None:
+    """Raise UsageError for an option that has no meaning beside the others."""
+    given = click.get_current_context().params
+    if given["wal_dir"] and not given["data_dir"]:
+        raise click.UsageError("--wal-dir needs --data-dir.")
+    if given["lists"] and (given["name"] or given["only_missing"]):
+        raise click.UsageError("--list takes no name, and no --only-missing.")
+    if (given["drop_leases"] or given["include_leased"]) and not given["only_missing"]:
+        raise click.UsageError("--drop-leases and --include-leased need --only-missing.")
+
+
+def restore_copy(call: invocation.Invocation, copy: str, history: History) -> None:
+    """Give the whole cluster the data of this copy.
+
+    With --yes, the name of the event is the consent: it says which cluster is meant, too.
+    """
+    given = click.get_current_context().params
+    if history.cluster:
+        consent = ["--yes-i-mean", history.cluster] if call.yes and not given["meant"] else []
+        run_in_place(["restore", copy, *consent], without=LOGIN)
+        return
+    from etcdpilot.console.repair.restore_terminal import RestoreTerminal
+
+    terminal = RestoreTerminal(
+        call,
+        given["dry_run"],
+        data_dir=given["data_dir"],
+        wal_dir=given["wal_dir"],
+        tools_image=given["tools_image"],
+        verb="undo",
+        source=copy,
+        meant=None if call.yes else given["meant"],
+    )
+    terminal.restore(shows_details=given["details"])
 
 
 def tell(note: str) -> None:
@@ -139,19 +183,6 @@ def compare_with_others(
     finder = Finder(call.file, call.state, None, call.external, tools_image=tools_image)
     naming = (lambda name: undo_with(name, "--yes")) if call.yes else undo_with
     ctx.meta[OPENED_COPY] = asyncio.run(compared_copy(finder, copy, others, folder, naming, tell))
-
-
-def going_back_to(copy: str, history: History, meant: str | None, *, is_agreed: bool) -> list[str]:
-    """Return the words of the command that gives the whole cluster the data of this copy.
-
-    With --yes, the name of the event is the consent: it says which cluster is meant, too.
-    """
-    if not history.cluster:
-        return ["repair", "--rebuild", "--backup", copy, *(["--accept-data-loss"] * is_agreed)]
-    words = ["restore", copy]
-    if is_agreed and not meant:
-        words += ["--yes-i-mean", history.cluster]
-    return words
 
 
 def undo_with(*words: str) -> Command:

@@ -123,6 +123,17 @@ def spelling_of(parameter: click.Parameter) -> str:
 flag = partial(click.option, is_flag=True)
 
 
+def typed_options(*names: str) -> list[tuple[str, ...]]:
+    """List those of these options that the running command has got, each with a value if any."""
+    ctx = click.get_current_context()
+    options: list[tuple[str, ...]] = []
+    for option in ctx.command.params:
+        name, value = spelling_of(option), ctx.params.get(option.name or "")
+        if name in names and value:
+            options += [(name,)] if value is True else [(name, each) for each in value]
+    return options
+
+
 def run_in_place(words: list[str], without: tuple[str, ...] = ()) -> None:
     """Run another command of etcdpilot, as if the user had typed it in place of the running one.
 

@@ -13,11 +13,12 @@ GROUPS = frozenset(
 TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "kv", "member"}
     | {"logs", "monitor", "pki status", "recover nospace", "recover password", "status", "top"}
-    | {"repair", "undo", "backup diff", "backup list", "backup prune", "recover data"}
+    | {"repair", "restore", "undo", "backup diff", "backup list", "backup prune", "recover data"}
 )
 # These read the volumes of pods.
 TAKE_TOOLS = frozenset(
     {"backup diff", "backup list", "backup prune", "kv undo", "recover data", "repair", "undo"}
+    | {"restore"}
 )
 # These print settings for other programs, or measure the way from this machine.
 TAKE_NO_HOST = frozenset({"check perf", "dashboard", "env", "monitor"})
@@ -84,7 +85,12 @@ class Selection(Struct, frozen=True):
     @property
     def takes_user(self) -> bool:
         """Tell whether the running command has the option --user, and was called without it."""
-        return not self.user and bool({self.verb, self.verb.partition(" ")[0]} & TAKE_ENDPOINTS)
+        names = {self.verb, self.verb.partition(" ")[0]}
+        return not (self.user or self.restores_by_file(self.verb)) and bool(names & TAKE_ENDPOINTS)
+
+    def restores_by_file(self, verb: str) -> bool:
+        """Tell whether this is `restore`, and only a cluster file can lead it to the members."""
+        return verb == "restore" and not (self.hosts or self.pods.pods)
 
     def options_for(self, verb: str, own: tuple[object, ...]) -> list[tuple[str, str]]:
         """What a command with these options of its `own` needs besides them.
@@ -99,7 +105,7 @@ class Selection(Struct, frozen=True):
         if names & TAKE_NO_CLUSTER or selecting.intersection(own):
             return []
         options = {"-f": self.file, "--state": "" if verb == "dashboard" else self.state}
-        needs_file = verb == "recover data" and "--out" not in own
+        needs_file = self.restores_by_file(verb) or (verb == "recover data" and "--out" not in own)
         if names & TAKE_ENDPOINTS and not needs_file:
             options |= {"--endpoints": self.endpoints, "--cacert": self.cacert}
             options |= {"--cert": self.cert, "--key": self.key, "--user": self.user}

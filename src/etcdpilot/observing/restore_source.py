@@ -169,17 +169,22 @@ def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
     if not faults:
         return
     if all(fault.kind is FaultKind.NO_CHECKSUM for fault in faults):
-        raise Refused(
-            f"{name} has no checksum. Nothing was changed.",
-            why=str(faults[0]),
-            remedy=Remedy(
-                data_directory_advice(Path(name)),
-                "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
-                Command("restore {} --without-checksum", name, again=True),
-            ),
-            code="REF-038",
-        )
+        raise no_checksum_refusal(name, str(faults[0]))
     raise damage_refusal(name, "\n".join(str(fault) for fault in faults))
+
+
+def no_checksum_refusal(name: str, why: str) -> Refused:
+    """Return the refusal of a copied database, with the option that accepts it."""
+    return Refused(
+        f"{name} has no checksum. Nothing was changed.",
+        why=why,
+        remedy=Remedy(
+            data_directory_advice(Path(name)),
+            "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
+            Command("restore {} --without-checksum", name, again=True),
+        ),
+        code="REF-038",
+    )
 
 
 def data_directory_advice(database: Path) -> Remedy:

@@ -489,6 +489,8 @@ def sent_files(machine, mark, with_units, *paths):
     sent = (path for path in (*paths, *units) if path in machine.files)
     files = {path: machine.read(path) for path in sent}
     files |= {path: text.encode() for path, text in process_files(machine) if with_units}
+    if "/etc/etcd/" in paths and "/etc/etcd/etcdpilot.json" in machine.files:
+        files["/etc/etcd/"] = b"etcdpilot.json"  # of all folders, only this entry is listed
     return b"".join(f"{mark}{path}\0".encode() + content for path, content in files.items())
 
 

@@ -275,18 +275,26 @@ def confirm_name(
     name, what = context.wanted.name, "the name of the cluster"
     if host:
         name, what = host, "the address of the host"
+    remedy = f"To confirm, add this to your command:\n    --yes-i-mean {name}"
+    refusal = Refused(refused, why=f"{question}\n{why}", remedy=remedy, code="REF-001")
+    if meant is None and sys.stdin.isatty():
+        what += whereabouts(context)
+    confirm_typed(name, what, meant, question, refusal)
+
+
+def confirm_typed(name: str, what: str, meant: str | None, question: str, refusal: Refused) -> None:
+    """Have the user type `name`, unless it was passed as `meant`. `what` describes it.
+
+    Raise the `refusal` if another was passed, or there is no terminal.
+    """
     if meant is None and sys.stdin.isatty():
         click.echo(wrapped("", question, err=True), err=True)
         with prompting():
             meant = click.prompt(
-                f"Type {what}{whereabouts(context)} to confirm",
-                default="",
-                show_default=False,
-                err=True,
+                f"Type {what} to confirm", default="", show_default=False, err=True
             )
         if meant != name:
             typed = f"`{clean(meant)}`" if meant else "nothing"
             raise Refused(f"You typed {typed}, not `{name}`. Nothing was changed.", code="REF-001")
     if meant != name:
-        remedy = f"To confirm, add this to your command:\n    --yes-i-mean {name}"
-        raise Refused(refused, why=f"{question}\n{why}", remedy=remedy, code="REF-001")
+        raise refusal

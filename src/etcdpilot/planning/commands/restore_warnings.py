@@ -11,7 +11,7 @@ from etcdpilot.model.reports.kept_copies import label_of, short_name, split_name
 from etcdpilot.model.reports.way_back import way_to_cancel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.restore_record import V2_IS_MISSING
+from etcdpilot.model.state.restore_record import V2_IS_MISSING, RestoreSource
 from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
 from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
@@ -54,21 +54,29 @@ def present_data_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if is_recovery:
         yield f"The cluster continues with {source.name}. {kept}"
     else:
-        name = label_of(source.name)
-        yield f"The cluster will only have the keys in {name}: newer writes are lost. {kept}"
+        yield replacement_warning(source, kept)
     if inputs.observed.membership.quorum.answering and not is_recovery:
-        option = (
-            ["--revision", str(source.revision)] if source.moment else ["--backup", source.name]
-        )
-        undo = Command("kv undo PREFIX {} --only-missing", option)
-        if split_name(source.name):
-            undo = Command("undo {} --only-missing", short_name(source.name))
-        yield "If only some keys are missing, restore only these keys:\n      " + undo
+        yield way_to_missing_keys(source)
     if serving_v2(inputs) or inputs.wanted.serves_v2:
         yield (
             f"{V2_IS_MISSING} So {inputs.wanted.name} starts without v2 keys. Its present ones are exported first, if "
             "a member still answers. The last lines say how to write them back."
         )
+
+
+def replacement_warning(source: RestoreSource, fate: str) -> str:
+    """Say that newer writes are lost, and the `fate` of the present data."""
+    name = label_of(source.name)
+    return f"The cluster will only have the keys in {name}: newer writes are lost. {fate}"
+
+
+def way_to_missing_keys(source: RestoreSource) -> Remedy:
+    """Offer to restore only some keys, which needs no outage."""
+    option = ["--revision", str(source.revision)] if source.moment else ["--backup", source.name]
+    undo = Command("kv undo PREFIX {} --only-missing", option)
+    if split_name(source.name):
+        undo = Command("undo {} --only-missing", short_name(source.name))
+    return "If only some keys are missing, restore only these keys:\n      " + undo
 
 
 def snapshot_warnings(inputs: RestoreInput) -> Iterator[str]:
@@ -104,7 +112,7 @@ def interruption_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     source = inputs.restore.source
     if not inputs.begun or inputs.restore.replaced is None:
         return
-    if source.old_logs is None:
+    if source.old_logs is None and not inputs.restore.started:
         yield f"The cluster will only have the keys in {source.name}: newer writes are lost."
     if how_to_cancel := way_to_cancel(inputs.restore):
         yield how_to_cancel

@@ -20,7 +20,13 @@ from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.reports.copies import UNREAD, DataCopy
-from etcdpilot.model.reports.kept_copies import SET_ASIDE, KeptPlace, kept_name, split_name
+from etcdpilot.model.reports.kept_copies import (
+    SET_ASIDE,
+    KeptPlace,
+    is_kept_name,
+    kept_name,
+    split_name,
+)
 from etcdpilot.observing.starts.kept_copies import (
     DataOwner,
     described,
@@ -44,8 +50,9 @@ from etcdpilot.workflows.context.inventory import Inventory
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
+SET_ASIDE_FOLDER = "set-aside"  # in a state directory
 IN_STATE = {
-    "set-aside/*.db": "given up by a recovery",
+    f"{SET_ASIDE_FOLDER}/*.db": "given up by a recovery",
     "before-repair-*.db": "snapshot before a repair",
 }
 
@@ -175,8 +182,15 @@ def copies_in_state(root: Path) -> Iterator[DataCopy]:
 
 def is_kept(name: str, root: Path) -> bool:
     """Tell whether this names a kept copy. After a split brain, it may have another cluster ID."""
-    is_set_aside = Path(name).resolve().parent == (root / "set-aside").resolve()
+    is_set_aside = Path(name).resolve().parent == (root / SET_ASIDE_FOLDER).resolve()
     return is_set_aside or split_name(name) is not None
+
+
+def names_kept_copy(name: str) -> bool:
+    """Tell whether this names data that was set aside, on a host or in any state directory."""
+    path = Path(name)
+    is_in_state = any(path.match(each) or path.match(f"{each}.age") for each in IN_STATE)
+    return is_in_state or is_kept_name(name)
 
 
 def copy_in_file(path: Path, reason: str) -> DataCopy:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.model.advice import Advice, Word
+from etcdpilot.model.advice import Advice, Command, Word
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
@@ -213,6 +213,8 @@ class RepairRun:
     dry_run: bool = False
     scratch: Path | None = None  # for the adoption of a dry run
     tools_image: str = ""
+    verb: str = "repair"  # or `restore` or `undo`, which repair nothing else
+    restores: bool = False  # until the members have the data of `backup`, however good theirs is
     id: str = field(default_factory=lambda: secrets.token_hex(4))  # in the journal
     attempts: Attempts = field(default_factory=Attempts)
     report: RepairReport = field(default_factory=RepairReport)
@@ -222,6 +224,11 @@ class RepairRun:
     has_tried_other_hosts: bool = False  # than those that the user has named
     helper_pods: dict[str, str] = field(default_factory=dict)  # by the pod whose volume they have
     cleanup: ExitStack = field(default_factory=ExitStack)  # whoever starts the run closes it
+
+    @property
+    def again(self) -> Command:
+        """Return the command that the user has typed."""
+        return Command(self.verb, again=True)
 
     @property
     def selection(self) -> object:

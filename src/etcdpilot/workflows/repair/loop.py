@@ -49,6 +49,7 @@ from etcdpilot.model.next_step import (
     Question,
     Repair,
     Topic,
+    moves_in,
     notes_in,
 )
 from etcdpilot.model.repair_picture import Cure
@@ -65,7 +66,6 @@ from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.repair.causes import show_causes, show_doubts, why_uncompared
 from etcdpilot.workflows.repair.failed_probes import failed_probes
-from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_losses
@@ -83,6 +83,7 @@ from etcdpilot.workflows.repair.unused_options import (
     has_rebuilt,
     require_hosts_placed,
     unhonoured_options,
+    use_restore,
 )
 
 MOST_ROUNDS = 40
@@ -147,6 +148,8 @@ class RepairLoop:
         if file := adopted_file(cluster, diagnosis):
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
+        elif run.restores and not cluster.owns_configuration and not is_correction(step):
+            self.restore(platform)
         elif losses := losses_to_settle(diagnosis, step, run):
             show_doubts(diagnosis, run, without=losses)
             settle_losses(losses, diagnosis.evidence, cluster, run)
@@ -165,6 +168,17 @@ class RepairLoop:
         else:
             self.wait_for_members()
         return False
+
+    def restore(self, platform: RepairPlatform) -> None:
+        """Take the next step of `--rebuild --backup KEPT-COPY`, which is a restore."""
+        from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+        from etcdpilot.workflows.repair.restore_in_place import step_of_restore
+
+        assert isinstance(platform, ForeignMembers)
+        if self.is_settled:
+            self.attempt(step_of_restore(platform, self.run), platform)
+        else:
+            self.wait_for_members()
 
     @property
     def is_settled(self) -> bool:
@@ -191,7 +205,7 @@ class RepairLoop:
     def finish(self, diagnosis: Diagnosis) -> None:
         """End on a healthy cluster. Raise if --backup asks for a restore that was not made."""
         run = self.run
-        if run.backup and must_go_back(run) and not run.report.changes:
+        if run.backup and run.restores and not run.report.changes:
             raise use_restore(run.backup)
         if run.backup and not has_rebuilt(run):
             run.user.tell("--backup was not used: the members have their data.")
@@ -453,6 +467,11 @@ class RepairLoop:
         else:
             self.run.user.tell(refusal.what)
             self.effort = Effort.COMPLETE
+
+
+def is_correction(step: NextStep | None) -> bool:
+    """Tell whether this step corrects the members' files, or asks whether it may."""
+    return any(move.cure is Cure.CORRECT for move in moves_in(step))
 
 
 def was_too_large(diagnosis: Diagnosis) -> bool:

@@ -12,8 +12,8 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor import past_data
-from etcdpilot.workflows.repair.going_back import use_restore
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.unused_options import use_restore
 
 
 def losses_to_settle(diagnosis: Diagnosis, step: NextStep | None, run: RepairRun) -> list[Finding]:

@@ -5,7 +5,7 @@ Most options only allow something, and stay accepted if that is not needed, as i
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import OPTION_NOT_HONOURED
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.next_step import REBUILD, ManualTask, Repair
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -17,6 +17,12 @@ from etcdpilot.workflows.repair.next_step import REBUILDS
 def has_rebuilt(run: RepairRun) -> bool:
     """Tell whether this run has given the cluster new data."""
     return any(each.move.cure in REBUILDS for each in run.report.moves)
+
+
+def use_restore(name: str, reason: str = "Nothing needs a repair") -> SpecError:
+    """Return the error that says a named backup was not used, and that `restore` would use it."""
+    remedy = Remedy("To return to that copy anyway:", Command("restore {}", name))
+    return SpecError(f"{reason}, so {name} was not used.", remedy=remedy)
 
 
 def require_hosts_placed(repair: Repair, platform: RepairPlatform, run: RepairRun) -> None:

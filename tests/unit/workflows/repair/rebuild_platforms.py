@@ -162,6 +162,7 @@ class BrokenSite:
         run = self.run = unattended(options, **changes)
         if self.backup:
             run.backup = name = f"old:{self.backup}"
+            run.restores = "--rebuild" in options
             run.user.open_backup = lambda _: nullcontext(BackupInput(self.backup, name))
         if self.platform == DIRECTORY:
             user = StoppedByUser(self.data()["old"], self.installed("old"))

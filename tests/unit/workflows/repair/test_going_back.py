@@ -1,47 +1,25 @@
-"""When a repair returns to a kept copy, and which copies its way back names."""
+"""Which copies are kept ones, and which of them the way back of a repair names."""
 
 from copy import replace
 
-from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.given_up import as_sides, given_up_beside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.way_back import best_of_each_side
-from etcdpilot.workflows.repair.going_back import must_go_back
-from etcdpilot.workflows.repair.report import MadeMove
+from etcdpilot.workflows.context.kept_copies import names_kept_copy
 from tests.unit.tables import cases
-from tests.unit.workflows.repair.runs import unattended
-
-PATH = "/var/lib/etcd/member.aside-1"
 
 
 @cases(
-    "options, backup, goes_back",
+    "name, is_kept",
     {
-        "a kept copy": ("--rebuild", f"m1:{PATH}", True),
-        "one in the state": ("--rebuild", "/state/set-aside/m1.db", True),
-        "only a last resort": ("--accept-data-loss", f"m1:{PATH}", False),
-        "an ordinary backup": ("--rebuild --accept-data-loss", "/backups/old.db", False),
+        "on a host": ("m1:/var/lib/etcd/member.aside-1", True),
+        "in the state": ("/state/set-aside/m1.db", True),
+        "an ordinary backup": ("/backups/old.db", False),
     },
 )
-def test_only_a_kept_copy_with_rebuild_replaces_better_data(options, backup, goes_back):
-    assert must_go_back(unattended(options, backup=backup)) is goes_back
-
-
-@cases(
-    "cure, set_aside, goes_back",
-    {
-        "it has returned": (Cure.REBUILD, f"{PATH}2", False),
-        "it has finished its return": (Cure.FINISH_REBUILD, f"{PATH}2", False),
-        "it has finished the wrong rebuild": (Cure.FINISH_REBUILD, PATH, True),
-        "it has only corrected a file": (Cure.CORRECT, "/etc/etcd.yml.old", True),
-    },
-)
-def test_a_run_goes_back_once(cure, set_aside, goes_back):
-    run = unattended("--rebuild", backup=f"m1:{PATH}")
-    run.report.moves.append(MadeMove(Move(cure), None))
-    run.report.kept.append(("host", set_aside))
-    assert must_go_back(run) is goes_back
+def test_which_backups_are_kept_copies(name, is_kept):
+    assert names_kept_copy(name) is is_kept
 
 
 def stopped(name, cluster_id, index):
@@ -70,11 +48,3 @@ def test_whose_rejoin_gives_up_writes(changes, keeps, is_given_up):
     serving = replace(stopped("a", "1", 9), leader=1)
     leaving = replace(stopped("b", "1", 5), **changes)
     assert bool(given_up_beside([serving, leaving], [leaving], keeps)) is is_given_up
-
-
-def test_a_run_goes_back_after_it_has_finished_a_rebuild_from_other_data():
-    run = unattended("--rebuild", backup=f"m1:{PATH}")
-    run.report.moves.append(MadeMove(Move(Cure.FINISH_REBUILD), None))
-    run.report.kept.append(("host", f"{PATH}2"))
-    run.report.has_finished_other_rebuild = True
-    assert must_go_back(run)

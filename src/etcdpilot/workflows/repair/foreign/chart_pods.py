@@ -45,7 +45,6 @@ from etcdpilot.workflows.repair.file_steps import Confirm
 from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers, rebuild_for_rejoin
-from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART
@@ -59,12 +58,12 @@ async def chart_of(
     """Return the `RepairPlatform` for a StatefulSet, or None if the members are not pods.
 
     For a `run` that is not dry, it reads their volumes if the findings call for that, a repair was
-    interrupted, or the user goes back to a kept copy.
+    interrupted, or the user restores a copy.
     """
     if not diagnosis.evidence.pods:
         return None
     chart = ChartMembers(cluster, diagnosis, attempts)
-    chart.goes_back = must_go_back(run)
+    chart.restores = bool(run and run.restores)
     lacks_pod = bool(chart.faults and failing_pods(diagnosis.evidence))
     if cluster.pods and (attempts.made or (lacks_pod and run and not run.dry_run)):
         chart.note_rollout(cluster.pods)
@@ -87,18 +86,18 @@ class ChartMembers(VolumeMembers):
     reports: Mapping[str, DataReport] = {}  # of the volumes that were read
     unusable: Collection[str] = ()
     rollout: Finding | None = None  # that goes on after a repair
-    goes_back = False
+    restores = False
     confirm_lease: Confirm = staticmethod(held_anyway)
 
     @property
     def needs_reading(self) -> bool:
         """Tell whether the pods' volumes must still be read before a repair can be chosen.
 
-        They must if the findings call for it, a repair was interrupted, or the user goes back to a
-        kept copy.
+        They must if the findings call for it, a repair was interrupted, or the user restores a
+        copy.
         """
         return self.volumes is None and (
-            is_under_repair(self.diagnosis.evidence) or self.can_read() or self.goes_back
+            is_under_repair(self.diagnosis.evidence) or self.can_read() or self.restores
         )
 
     @property
@@ -155,17 +154,17 @@ class ChartMembers(VolumeMembers):
     def can_rebuild(self) -> bool:
         """Tell whether a rebuild is called for, and the volumes were read and are all claims.
 
-        It is called for by an unusable volume, separate histories, or going back to a kept copy. It
+        It is called for by an unusable volume, separate histories, or a restore. It
         stops all pods, which would delete an emptyDir.
         """
         has_claims = self.volumes is not None and self.volumes.has_claims
-        return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
+        return has_claims and bool(self.unusable or self.picture.histories or self.restores)
 
     async def prepare(self, found: FoundPods, run: RepairRun, requested: str = "") -> None:
         """Read the volumes of the pods that do not work, and judge the members by them.
 
         `requested` is a member that the user wants to rejoin, whatever ails it. Nothing is read for
-        an interrupted rebuild, separate histories or going back: a rebuild reads all volumes by
+        an interrupted rebuild, separate histories or a restore: a rebuild reads all volumes by
         itself.
         """
         volumes = self.volumes = ChartRepair(found, run.tools_image)
@@ -175,7 +174,7 @@ class ChartMembers(VolumeMembers):
         if note:
             self.faults.append(INTERRUPTED)
         # A rebuild reads all volumes by itself.
-        if note.isdecimal() or self.picture.histories or self.goes_back:
+        if note.isdecimal() or self.picture.histories or self.restores:
             self.facts = replace(self.facts, is_rebuilding=note.isdecimal())
             return
         advisers = advisers_of(self.diagnosis.evidence)

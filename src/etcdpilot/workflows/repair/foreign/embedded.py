@@ -35,9 +35,9 @@ from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.kept_copies import SET_ASIDE_FOLDER
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import has_active_unit
-from etcdpilot.workflows.repair.going_back import SET_ASIDE_FOLDER, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
@@ -64,17 +64,16 @@ class EmbeddedMembers(ForeignMembers):
     ) -> None:
         """Give up the present data only if the user passes --rebuild.
 
-        That option counts without a quorum, or together with a kept copy as --backup. Only the user
+        That option counts without a quorum, or in a restore. Only the user
         starts these members, so only the user can say that no start helps. The rebuild itself asks
         about separate histories.
         """
         super().__init__(cluster, diagnosis, attempts)
         self.hosts = {member.name: member for member in cluster.config.installed}
         self.is_given_up = bool(run and REBUILD in run.options and not self.picture.has_quorum)
-        self.way_back = run.backup if run and must_go_back(run) else None
-        if self.way_back:
+        self.restoring = run if run and run.restores else None
+        if self.restoring:
             self.is_given_up = True
-            self.go_back()
         elif self.is_given_up:
             self.wishes = Wishes(gives_up_all=True)
 
@@ -97,13 +96,13 @@ class EmbeddedMembers(ForeignMembers):
         member = self.hosts[name]
         if runs or await has_active_unit(member):
             what = f"{name} is not stopped, so a snapshot could lack its last writes."
-            remedy = Remedy(member.manager.recovery).replacing(self.with_kept_copy)
+            remedy = Remedy(member.manager.recovery).replacing(self.as_typed)
             raise Refused(what, remedy=remedy, code="REF-044")
         return False
 
-    def with_kept_copy(self, command: Command) -> Command:
-        """Add the user's --backup to a `repair` command, if this run returns to a kept copy."""
-        return command.option("--backup", self.way_back) if command.verb == "repair" else command
+    def as_typed(self, command: Command) -> Command:
+        """Put the user's own command in place of `repair`, if this run restores a named copy."""
+        return self.restoring.again if self.restoring and command.verb == "repair" else command
 
     async def start(self, name: str) -> None:
         """Do nothing: the user starts these members."""

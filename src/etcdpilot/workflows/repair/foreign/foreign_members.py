@@ -84,7 +84,6 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
     repairs_in_place,
     without_joining_options,
 )
-from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.own_changes import disarming
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
@@ -143,13 +142,6 @@ class ForeignMembers:
     def picture(self) -> Picture:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
         return classify(self.diagnosis, self.before_diagnosis, self.wishes, self.facts)
-
-    def go_back(self) -> None:
-        """Count all present data as given up, so that the next move rebuilds from a kept copy."""
-        findings = (GOING_BACK, *self.diagnosis.findings)
-        self.diagnosis = replace(self.diagnosis, findings=findings)
-        self.faults = [GOING_BACK, *self.faults]
-        self.wishes = Wishes(gives_up_all=True)
 
     def unusable_certificates(self) -> list[MemberLeaf]:
         """Return the members' unusable certificates, if a finding suggests that TLS is at fault.
@@ -380,8 +372,6 @@ class ForeignMembers:
         follow: Advice = f"Follow the finding {fault.rule} of {fault.subject}."
         if is_cause_unknown(diagnosis.findings) and fault.rule in (NO_MEMBER_ANSWERS, NO_LEADER):
             follow = fault.remedy  # it names no cause that could be looked up
-        if fault == GOING_BACK:
-            follow = "Going back must stop and start all members, and their data must survive that."
         files = ", ".join(f"{leaf.path('cert-file')} of {leaf.member.name}" for leaf in self.leaves)
         unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
         signing = unusable if self.leaves and not self.cluster.ca_key else None
@@ -480,9 +470,9 @@ class ForeignMembers:
         """Tell whether a planned rebuild is still needed: False only if the lost quorum is back.
 
         It asks the members again, and tells the user if so. A rebuild that was chosen despite a
-        quorum, or that goes back to a kept copy, is always needed. So is one whose check fails.
+        quorum, or that restores a named copy, is always needed. So is one whose check fails.
         """
-        if self.diagnosis.quorum.holds or must_go_back(run):
+        if self.diagnosis.quorum.holds or run.restores:
             return True
         with suppress(EtcdpilotError):
             async with open_endpoints(self.cluster.config) as connection:

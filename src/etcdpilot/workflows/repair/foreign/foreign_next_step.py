@@ -23,13 +23,12 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.planning.repair.faults import FULL, INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
-from etcdpilot.workflows.repair.foreign.chart_pods import chart_of
+from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers, chart_of
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
-from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, blocking_disk_fault, next_step
@@ -51,34 +50,42 @@ async def foreign_next_step(
     The step is None if nothing needs a repair. `is_settled` says that no member is still starting
     after a repair.
     """
-    platform: VolumeMembers
-    goes_back = must_go_back(run)
-    if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
-        if chart.needs_reading:
-            cause = GOING_BACK if goes_back else next(iter(chart.faults), INTERRUPTED)
-            return chart, chart.repair_before_reading(cause)
-        platform = chart
-    elif volumes := volumes_of(cluster.config.installed):
-        platform = ContainerMembers(cluster, diagnosis, attempts)
-        await platform.prepare(volumes)
-    elif cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
-        embedded = EmbeddedMembers(cluster, diagnosis, attempts, run)
-        return embedded, await step_on(embedded)
-    else:
-        services = ServiceMembers(cluster, diagnosis, attempts)
-        await services.prepare(run)
-        if goes_back:
-            services.go_back()
-        step = services.with_other_hosts(await step_on(services))
-        return services, services.with_new_hosts(step)
-    if goes_back:
-        platform.go_back()
-    elif run is not None:
+    platform = await foreign_platform(cluster, diagnosis, attempts, run, is_settled=is_settled)
+    if isinstance(platform, ChartMembers) and platform.needs_reading:
+        return platform, platform.repair_before_reading(next(iter(platform.faults), INTERRUPTED))
+    if isinstance(platform, ServiceMembers):
+        step = platform.with_other_hosts(await step_on(platform))
+        return platform, platform.with_new_hosts(step)
+    if not isinstance(platform, VolumeMembers):
+        return platform, await step_on(platform)
+    if run is not None:
         platform.honour_choice(run)
     step = await step_on(platform)
     if run is not None and isinstance(step, Question) and step.topic is Topic.HISTORY:
         step = keeping_only_writes(step, sides_of(platform.diagnosis.evidence), run.options)
     return platform, worded_for_volumes(step, platform)
+
+
+async def foreign_platform(
+    cluster: Cluster,
+    diagnosis: Diagnosis,
+    attempts: Attempts,
+    run: RepairRun | None,
+    *,
+    is_settled: bool = True,
+) -> ForeignMembers:
+    """Return the platform of these members, with what only their hosts or volumes show."""
+    if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
+        return chart
+    if volumes := volumes_of(cluster.config.installed):
+        containers = ContainerMembers(cluster, diagnosis, attempts)
+        await containers.prepare(volumes)
+        return containers
+    if cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
+        return EmbeddedMembers(cluster, diagnosis, attempts, run)
+    services = ServiceMembers(cluster, diagnosis, attempts)
+    await services.prepare(run)
+    return services
 
 
 def keeping_only_writes(
@@ -174,7 +181,7 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
 def needs_no_login(repair: Repair) -> bool:
     """Tell whether a repair works without etcd's password, because it only touches the hosts.
 
-    Those are corrections and starts by edits, finishing a rebuild, and going back to a kept copy.
+    Those are corrections and starts by edits, and finishing a rebuild.
     """
     is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and bool(repair.edits)
-    return is_start or repair.move.cure is Cure.FINISH_REBUILD or repair.cause == GOING_BACK
+    return is_start or repair.move.cure is Cure.FINISH_REBUILD

@@ -147,7 +147,7 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
             run.report.unverified.clear()
             choice = await rebuild_in_place(site, run, repair, state)
     run.report.way_to = partial(way_in_directory, user, choice)
-    if run.dry_run and run.report.plans:
+    if run.dry_run and run.report.plans and run.verb == "repair":
         raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
     return choice
 

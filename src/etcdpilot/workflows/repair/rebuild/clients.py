@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from etcdpilot.backups.v2_keys import export_v2
@@ -71,9 +71,7 @@ async def wait_for_new_cluster(site: RebuildSite, written: Mapping[str, WrittenC
     )
 
 
-def advice_afterwards(
-    site: RebuildSite, choice: Choice | None, lost: Sequence[str]
-) -> Iterator[Remedy]:
+def advice_afterwards(site: RebuildSite, choice: Choice | None, run: RepairRun) -> Iterator[Remedy]:
     """Yield what the user must do about kubelets, clients, left-out members and later starts.
 
     There is no `choice` if this run has only finished a rebuild. Then --lost names those members.
@@ -84,10 +82,13 @@ def advice_afterwards(
         )
     if choice and choice.clients.after_restore:
         yield Remedy(*choice.clients.after_restore)
+    elif choice and run.verb != "repair" and not (choice.new.kept or site.control_planes.names):
+        jump = f"The revision jumped to {choice.new.revision}."
+        yield Remedy(f"Restart clients whose watches go silent. {jump}")
     if site.evidence is None or site.rules.stops_together:  # then no old member starts alone
         return
     manager = site.evidence.manager
-    left_out = (choice.left_out if choice else ()) or tuple(lost)
+    left_out = (choice.left_out if choice else ()) or tuple(run.lost)
     if left_out and manager.owns_members:
         yield manager.rejoining(left_out)
     if left_out:

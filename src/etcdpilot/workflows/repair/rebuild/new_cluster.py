@@ -1,12 +1,13 @@
 """Works out the members, the revision and the record of the cluster that a rebuild founds."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from copy import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -16,13 +17,21 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.etcd.space import is_full, quota_in
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import Option
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.observing.restore_source import size_without_history
+from etcdpilot.observing.restore_source import (
+    Terms,
+    is_of_another_cluster,
+    no_checksum_refusal,
+    other_cluster_refusal,
+    size_without_history,
+)
 from etcdpilot.planning.checks.new_data import NewData, NewMember, option_for
+from etcdpilot.workflows.context.kept_copies import names_kept_copy
 from etcdpilot.workflows.members.correction_plans import fit_of
 from etcdpilot.workflows.repair.rebuild.files import NewCluster
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
@@ -87,6 +96,24 @@ def peer_urls_of(name: str, entry: StoredMember | None, site: RebuildSite) -> tu
     if installed and has_option and site.rules.peer_urls is PeerUrls.LISTENING:
         return max(own, entry.peer_urls, key=partial(fit_of, installed))
     return entry.peer_urls
+
+
+def require_wanted_snapshot(
+    file: BackupInput, source: RestoreSource, ids: tuple[str, ...], given: Collection[Option]
+) -> None:
+    """Refuse a snapshot without a checksum, or of none of these clusters, as every restore does.
+
+    A kept copy passes: after a split brain, it may have another cluster ID.
+    """
+    if names_kept_copy(file.name):
+        return
+    if not (source.has_checksum or ("--without-checksum",) in given):
+        raise no_checksum_refusal(file.name, "It does not end with a SHA-256.")
+    terms = Terms(ids, file.manifest)
+    with BoltFile.open(Path(source.path)) as database:
+        tables = read_tables(database)
+    if is_of_another_cluster(tables, terms) and ("--of-another-cluster",) not in given:
+        raise other_cluster_refusal(tables, file.name, terms)
 
 
 def first_revision(survivors: ForeignSurvivors, source: RestoreSource, *, has_loss: bool) -> int:

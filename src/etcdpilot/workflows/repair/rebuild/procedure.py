@@ -11,6 +11,7 @@ finished, and needs nothing but these files.
 import posixpath
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from copy import replace
 from datetime import UTC, datetime
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
@@ -89,6 +90,8 @@ async def rebuild_in_place(
                 # Stage the new files. Then nothing may have run, and no lost member may be back.
                 async with steps.taking(VolumeAction.STAGE):
                     old_data = sides_of_survivors(choice.survivors.usable)
+                    if run.verb != "repair":
+                        old_data = [replace(each, command=run.verb) for each in old_data]
                     note_given_up(state, old_data, datetime.now(UTC), members, chooser.source_name)
                     stamp = await files.stage(choice.new, chooser.disks, at_stop)
                     await chooser.left_out.require_still_lost()
@@ -121,7 +124,8 @@ async def rebuild_in_place(
         async with steps.taking(VolumeAction.CLEAN):
             await files.clear(members, staged)
 
-    report.afterwards += clients.advice_afterwards(site, choice, run.lost)
+    run.restores &= choice is None and is_other_than_backup(run)
+    report.afterwards += clients.advice_afterwards(site, choice, run)
     return choice
 
 
@@ -161,6 +165,12 @@ def refuse_other_choice(run: RepairRun, state: LockedState) -> None:
         require_same_choice(state, run.named)
         # If it began on another machine, this one has no record of its choice.
         run.user.tell("--member is not used: the interrupted rebuild has chosen its data.")
+
+
+def is_other_than_backup(run: RepairRun) -> bool:
+    """Tell whether the rebuild that this run has finished cannot have been from its backup."""
+    has_made_it = any((run.backup or "").endswith(path) for _, path in run.report.kept)
+    return has_made_it or run.report.has_finished_other_rebuild
 
 
 def is_overtaken(states: States, site: RebuildSite) -> bool:

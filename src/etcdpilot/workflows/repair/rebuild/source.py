@@ -14,7 +14,7 @@ from etcdpilot.backups.save import save_to_store
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.losses import LossReport
@@ -39,6 +39,7 @@ from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.checks.new_data import check_new_data, quota_to_set
+from etcdpilot.planning.commands.restore_warnings import replacement_warning, way_to_missing_keys
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide
 from etcdpilot.workflows.backup.losses import (
     add_survivors,
@@ -50,7 +51,6 @@ from etcdpilot.workflows.backup.losses import (
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.context.loss_survey import LossSurvey
-from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.data_in_use import require_data_in_use
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
@@ -64,6 +64,7 @@ from etcdpilot.workflows.repair.rebuild.new_cluster import (
     mates_in,
     new_data,
     new_members,
+    require_wanted_snapshot,
     with_former_members,
 )
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
@@ -99,7 +100,7 @@ class Chooser:
     left_out: LeftOutWatch
     has_stopped: bool = False
     decision: SourceDecision = field(default_factory=SourceDecision)
-    shown: list[str] = field(default_factory=list)
+    shown: list[Advice] = field(default_factory=list)
     answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
     accepted: tuple[Loss, ...] = ()  # by those answers
     backup: BackupInput | None = None
@@ -120,7 +121,7 @@ class Chooser:
         best = self.decision.member.name if self.decision.member else ""
         stored = survivors.member_list(best)
         peer_urls, left_out = new_members(site, survivors, best, source)
-        if site.rules.is_one_directory and must_go_back(self.run) and self.backup:
+        if site.rules.is_one_directory and self.run.restores and self.backup:
             former, mates = mates_in(source, peer_urls)
             if not self.has_stopped:
                 reading = (self.backup, mates, survivors, self.work)
@@ -132,6 +133,7 @@ class Chooser:
         revision = first_revision(survivors, source, has_loss=bool(self.decision.lost))
         new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls, kept=self.kept)
         new = with_former_members(new, site, survivors, left_out, stored)
+        self.require_restorable(source, new)
 
         data = new_data(site, survivors, source, peer_urls, has_backup=bool(self.run.backup))
         refusals, warnings = check_new_data(data, site.rules.without)
@@ -144,17 +146,23 @@ class Chooser:
         if not self.has_stopped and "room" not in site.rules.without:
             await self.disks.require_room_for(new)
 
-        plan = plan_text(tuple(survivors.members), source, self.kept)
+        plans = self.announcement(survivors, source)
         needs = self.consent_needed(survivors, left_out)
         if data.turns_auth_off:
             needs[WITHOUT_AUTH] = "This turns authentication off."
-        self.ask(plan, needs, survivors.loss)
+        self.ask(plans, needs, survivors.loss)
         return Choice(survivors, new, left_out, stored, data.clients, quota_to_set(data))
 
     @property
     def source_name(self) -> str:
         """Name the user's backup, or else the member whose data is used."""
         return self.run.backup or (self.decision.member.name if self.decision.member else "")
+
+    def way_to_use(self, kept_copy: str) -> Command:
+        """Return the command that gives the cluster the data of this kept copy instead."""
+        if self.run.verb == "repair":
+            return AGAIN.plus("--rebuild --backup {}", kept_copy)
+        return Command("{} {}", self.run.verb, kept_copy, again=True)
 
     @property
     def disks(self) -> Disks:
@@ -269,7 +277,7 @@ class Chooser:
             terms = Terms(manifest=file.manifest, without_checksum=True)
             source = await verify_source(file.path, file.name, terms, survivors.floor)
             decision = decision.with_file(source)
-            if must_go_back(self.run):  # each write until the stop would make it a new question
+            if self.run.restores:  # each write until the stop would make it a new question
                 decision = replace(decision, lost=decision.lost[:1])
         is_new_loss = decision.loss.writes != self.decision.loss.writes
         self.decision = decision
@@ -311,7 +319,7 @@ class Chooser:
             is_split=len(written) > 1 and bool(keeps),
             file=survivors.base.name if survivors.base else "",
             prefers_file=self.site.rules.is_one_directory,
-            insists=must_go_back(self.run),
+            insists=self.run.restores,
         )
 
     async def loss_report(
@@ -329,11 +337,11 @@ class Chooser:
         await add_survivors(survey, survivors)
         if not self.has_stopped:
             # Members that answer may have a quorum only if they are apart, or if all is well.
-            may_serve = bool(decision.rivals or decision.given_up) or must_go_back(self.run)
+            may_serve = bool(decision.rivals or decision.given_up) or self.run.restores
             may_serve |= self.repair.stops_quorum
             survey.may_serve = dict.fromkeys(self.site.running, may_serve)
         await survey.add_kept(None)
-        loss = await loss_by_decision(survey, survivors, decision, way_to_rebuild)
+        loss = await loss_by_decision(survey, survivors, decision, self.way_to_use)
         is_limited = self.repair.consent.shown is not None and not decision.rivals
         return replace(loss, asks_again=is_limited)
 
@@ -365,6 +373,23 @@ class Chooser:
 
     # Ask.
 
+    def require_restorable(self, source: RestoreSource, new: NewCluster) -> None:
+        """Refuse what `restore` does not take unasked: no source, or a doubtful snapshot."""
+        if self.run.verb != "restore" or self.has_stopped:
+            return
+        if self.backup is None:
+            what = "The interrupted restore has not blocked all members, so it must begin again."
+            remedy = Remedy("Name its backup:", Command("restore FILE", again=True))
+            raise Refused(what, remedy=remedy, code="REF-011")
+        require_wanted_snapshot(self.backup, source, new.former_ids, self.run.options)
+
+    def announcement(self, survivors: ForeignSurvivors, source: RestoreSource) -> list[Advice]:
+        """Say which data the members get. `restore` and `undo` say it as with a cluster file."""
+        if self.run.verb == "repair" or self.kept:
+            return [plan_text(tuple(survivors.members), source, self.kept)]
+        warning = replacement_warning(source, "The present data is renamed, not deleted.")
+        return [warning, way_to_missing_keys(source)] if self.site.answering else [warning]
+
     def consent_needed(
         self, survivors: ForeignSurvivors, left_out: tuple[str, ...]
     ) -> dict[Option, str]:
@@ -383,11 +408,13 @@ class Chooser:
                 f"The new cluster leaves out {listed(left_out)}. Writes that only they have are "
                 "lost, and they must be stopped, and rejoin. If they can be started again, do that instead."
             )
+        if run.verb != "repair":  # the one question of a restore covers all else
+            return needs
         if self.repair.stops_quorum:
             needs[REBUILD] = f"{NO_SAFE_REJOIN} {STOPS_CLUSTER}"
         elif len(survivors.members) > 1 or rules.always_needs_option:
             needs[REBUILD] = "This makes a new cluster."
-            if len(survivors.members) > 1 and not must_go_back(run):
+            if len(survivors.members) > 1 and not run.restores:
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
         has_reason = needs or self.decision.lost or self.decision.doubts or survivors.damaged
         if not (has_reason or run.backup or REBUILD in run.options):
@@ -400,12 +427,12 @@ class Chooser:
                 del needs[REBUILD]
         return needs
 
-    def ask(self, plan: str, needs: dict[Option, str], loss: LossReport | None) -> None:
+    def ask(self, plans: list[Advice], needs: dict[Option, str], loss: LossReport | None) -> None:
         """Show the plan and its losses, and ask for the consent that the options have not given.
 
         Ask once, and again only if the data of the stopped members shows another loss.
         """
-        for line in (plan, *needs.values()):
+        for line in (*plans, *needs.values()):
             if line not in self.shown:
                 self.shown.append(line)
                 self.run.user.tell(Remedy(line))
@@ -447,8 +474,3 @@ async def choosing(site: RebuildSite, run: RepairRun, repair: Repair) -> AsyncIt
         work, watch = stack.enter_context(scratch_folder()), LeftOutWatch(site)
         stack.push_async_callback(watch.close)
         yield Chooser(site, run, repair, work, stack, watch)
-
-
-def way_to_rebuild(kept_copy: str) -> Command:
-    """Return the `repair` command that rebuilds the cluster from this kept copy."""
-    return AGAIN.plus("--rebuild --backup {}", kept_copy)

@@ -256,6 +256,7 @@ async def interruption_and_other_copy(broken):
     broken.backup = kept
     await broken.rebuild(ALL_OPTIONS)
     assert broken.run.report.has_finished_other_rebuild
+    assert broken.run.restores == (broken.platform != DIRECTORY)
     assert broken.platform != DIRECTORY or f"rebuilt from old:{kept}" in broken.told
 
 

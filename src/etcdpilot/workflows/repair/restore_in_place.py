@@ -1,0 +1,177 @@
+"""Gives members that somebody else runs the data that the user has named: `restore` and `undo`.
+
+That is a rebuild in place whose source is fixed. No fault calls for it, so the rule table has no
+say, and nothing else is repaired on the way.
+"""
+
+import asyncio
+import time
+from copy import replace
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import NO_LOGIN, OPTION_NOT_HONOURED
+from etcdpilot.model.errors import Busy, ClusterFailed, Refused, SpecError
+from etcdpilot.model.next_step import REPAIR, ManualTask, Means, Repair
+from etcdpilot.model.repair_picture import Cure, HostState, Move
+from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.sentences import listed
+from etcdpilot.planning.repair.faults import INTERRUPTED
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.doctor.diagnose import diagnose
+from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
+from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers, is_ours
+from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_platform
+from etcdpilot.workflows.repair.foreign.other_hosts import hosts_read
+from etcdpilot.workflows.repair.foreign.services import ServiceMembers
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+
+MOST_ROUNDS = 4  # to find further hosts, to finish another rebuild, to restore, and one to spare
+LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
+START_SECONDS = 120.0  # for members with a new database
+LONGEST_PAUSE = 3.0
+
+
+def restore_in_place(run: RepairRun) -> None:
+    """Replace the members' data by `run.backup`, and prove that they serve it.
+
+    An interrupted rebuild is finished first. Without a backup, nothing else is done.
+    """
+    for _ in range(MOST_ROUNDS):
+        with run.user.select(None) as cluster:
+            if not run.dry_run and run.report.unshown is None:
+                run.report.continue_earlier(run.user.selected_by)
+            repair = asyncio.run(take_next_step(cluster, run))
+        if repair is not None and repair.means is Means.MORE_HOSTS:
+            continue
+        prove(run)
+        if repair is None or run.dry_run or not run.restores:
+            return
+    raise ClusterFailed("The cluster keeps changing.", remedy=Remedy(Command("doctor")))
+
+
+async def take_next_step(cluster: Cluster, run: RepairRun) -> Repair | None:
+    """Look at the members, and take the next step. Return it, or None if there was none."""
+    if is_ours(cluster.config):
+        raise needs_cluster_file(cluster, run)
+    platform = await foreign_platform(cluster, await diagnosis_of(cluster), run.attempts, run)
+    if run.backup is None and not platform.picture.is_rebuilding:
+        return None
+    repair, deadline = step_of_restore(platform, run), time.monotonic() + LOCK_SECONDS
+    while True:
+        try:
+            await platform.carry_out(repair, run)
+        except Busy as busy:
+            if time.monotonic() > deadline:
+                raise
+            run.user.tell(f"{busy.what} Waiting for its lock.")
+            await asyncio.sleep(LONGEST_PAUSE)
+        else:
+            return repair
+
+
+async def diagnosis_of(cluster: Cluster) -> Diagnosis:
+    """Examine the members and their hosts. None of them has to answer."""
+    async with cluster.open(needs_members=False) as context:
+        return await diagnose(context, Depth.HOSTS, is_for_repair=True)
+
+
+def step_of_restore(platform: ForeignMembers, run: RepairRun) -> Repair:
+    """Return the rebuild, or the look at further hosts before it. Raise if it is not possible."""
+    diagnosis, everyone = platform.diagnosis, platform.picture.names(lambda _: True)
+    if isinstance(platform, ChartMembers) and platform.needs_reading:  # in a dry run
+        return Repair.through(Means.DATA, INTERRUPTED, "Restore it")
+    services = platform if isinstance(platform, ServiceMembers) else None
+    if services and services.may_look_further and services.unnamed_hosts():
+        return Repair.through(Means.MORE_HOSTS, INTERRUPTED, "Look at the other hosts")
+    if fault := blocking_disk_fault(diagnosis):
+        raise impossible(Remedy(fault.what, fault.remedy))
+
+    picture = replace(platform.picture.giving_up(everyone), histories=())
+    silent = picture.names(lambda member: member.host is HostState.SILENT)
+    cure = Cure.FINISH_REBUILD if picture.is_rebuilding else Cure.REBUILD
+    move, picture = Move(cure, silent), picture.with_lost(silent)
+    step = next(iter(platform.candidates_for(move, picture)), None)
+    if isinstance(step, ManualTask):
+        raise impossible(step.remedy)
+    if step is None:
+        raise impossible(
+            Remedy(
+                "All members must stop and start, and their data must survive that.",
+                "That needs the hosts or the pods of all, with --host or --pods.",
+            )
+        )
+    if not isinstance(step, Repair) or step.means is not Means.DATA or would_not_start(platform):
+        raise impossible(Remedy("The members would not start again. First run:", REPAIR))
+    require_declared_lost(silent, run)
+    return replace(step, move=move, stops_quorum=False)
+
+
+def would_not_start(platform: ForeignMembers) -> bool:
+    """Tell whether a quorum serves now, but most members have a mistake in their files."""
+    picture = platform.picture
+    are_most_sound = picture.has_majority(lambda member: member.name not in picture.mistaken)
+    return picture.has_quorum and not (are_most_sound or picture.is_rebuilding)
+
+
+def require_declared_lost(silent: tuple[str, ...], run: RepairRun) -> None:
+    """Raise Refused unless --lost names each member whose host does not answer."""
+    if undeclared := tuple(name for name in silent if name not in run.lost):
+        raise Refused(
+            f"The host of {listed(undeclared)} is unreachable. Nothing was changed.",
+            why="Its member must stop too, or the old cluster could go on beside the new one.",
+            remedy=Remedy(
+                "Start it, or name it with --host. If it is gone for good:",
+                run.again.option("--lost", *undeclared),
+            ),
+            code="REF-001",
+        ).with_facts(topic="lost-host")
+
+
+def impossible(remedy: Remedy) -> Refused:
+    """Return the refusal of a restore that a person must prepare."""
+    what = "The data of these members cannot be replaced now. Nothing was changed."
+    return Refused(what, remedy=remedy, code=OPTION_NOT_HONOURED)
+
+
+def needs_cluster_file(cluster: Cluster, run: RepairRun) -> SpecError:
+    """Return the error for members of etcdpilot, whose start guards know the cluster's ID."""
+    hosts = hosts_read(cluster.config)
+    restore = Command("restore {}", [run.backup] if run.backup else [], selects=False)
+    return SpecError(
+        "etcdpilot manages these members, so their restore needs a cluster file.",
+        remedy=Remedy(
+            "Run it beside that file, without --host. If the file and its state are lost:",
+            Command("adopt {} > cluster.yaml", hosts, selects=False),
+            restore,
+            "If the cluster is down, its members may have newer data:",
+            Command("repair --host {}", hosts, selects=False),
+        ),
+    )
+
+
+def prove(run: RepairRun) -> None:
+    """Wait until the members with new data serve it, and raise ClusterFailed if they do not.
+
+    The cluster is found anew each time: restarted pods and containers have other addresses. If it
+    asks for a login that we lack, the members stay unverified.
+    """
+    report, deadline, pause = run.report, time.monotonic() + START_SECONDS, 0.1
+    members = set(report.unverified)
+    while members:
+        with run.user.select(None) as cluster:
+            diagnosis = asyncio.run(diagnosis_of(cluster))
+        report.verify(diagnosis.evidence, is_last=False)
+        statuses = statuses_of(diagnosis.evidence)
+        waiting = tuple(sorted(x for x in members if x not in statuses or not statuses[x].leader))
+        if not waiting or any(each.rule == NO_LOGIN for each in diagnosis.findings):
+            return
+        if time.monotonic() > deadline:
+            raise ClusterFailed(
+                f"The data is replaced, but {listed(waiting)} did not come up with it.",
+                remedy=Remedy("Find the cause, and fix it:", REPAIR),
+            )
+        pause = min(2 * pause, LONGEST_PAUSE)
+        asyncio.run(asyncio.sleep(pause))

@@ -1,0 +1,102 @@
+"""`restore --host` and `undo --host`, for members of somebody else's units."""
+
+import re
+
+import pytest
+
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import ALL_HOSTS, HOSTS
+
+KEY = b"/after-the-backup"
+OF_REPAIR = ("repair", "REF-043", "rebuilt", "--accept-data-loss", "--rebuild")
+
+
+@pytest.fixture
+def user(begin):
+    """Its cluster has the backup `before.db`, and a later key."""
+    user = begin(origin="external", tls="off", selection=ALL_HOSTS)
+    assert user.type("backup save before.db").code == 0
+    assert user.type(f"kv put {KEY.decode()} 1").code == 0
+    return user
+
+
+def typed(user, line, code=0, **how):
+    """Type a command as it stands, so that it prints text."""
+    result = user.type_literally((*line.split(), *user.site.selection), **how)
+    assert result.code == code, result.text
+    return result.text
+
+
+def has_key(user):
+    return KEY in user.world.leader.store.keys
+
+
+def event_in(text):
+    return re.search(r"To undo this: etcdpilot undo (\w+)", text)[1]
+
+
+def test_a_restore_and_its_undo_show_the_screen_of_a_restore(user):
+    restored = typed(user, "restore before.db --yes")
+    assert not has_key(user)
+    assert "restore replaced the data" in typed(user, "undo --list")
+
+    undone = typed(user, f"undo {event_in(restored)} --yes")
+
+    assert has_key(user)
+    for screen, source in ((restored, "before.db"), (undone, "the kept copy")):
+        (used,) = (line for line in screen.splitlines() if "to be used" in line)
+        assert used.startswith(source) and "is restored and verified" in screen
+        assert not [word for word in OF_REPAIR if word in screen]
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "ending"),
+    [
+        ("", 3, f"You typed `y`, not `{HOSTS[0]}`"),
+        ("--yes --yes-i-mean prod", 3, f"--yes-i-mean {HOSTS[0]}"),
+        ("--dry-run", 0, "changed nothing"),
+    ],
+)
+def test_nothing_changes_without_consent(user, options, code, ending):
+    processes = list(user.world.processes)
+    screen = typed(user, f"restore before.db {options}", code)
+    assert "to be used" in screen and user.world.processes == processes
+    assert ending in screen
+
+
+def test_a_host_that_is_off_must_be_declared_lost_with_the_same_command(user):
+    name = event_in(typed(user, "restore before.db --yes"))
+    user.world.power_off(user.world.machines[HOSTS[2]])
+    user.world.settle()
+
+    refusal = typed(user, f"undo {name} --yes", 3)
+
+    assert re.search(rf"etcdpilot undo {name} .*--lost etcd-2", refusal)
+    assert not [word for word in OF_REPAIR if word in refusal]
+    typed(user, f"undo {name} --yes --lost etcd-2")
+    assert has_key(user) and len(user.world.leader.store.voters) == 2
+
+
+@pytest.mark.parametrize("again", ["restore", "restore before.db"])
+def test_an_interrupted_restore_is_finished_once(user, again):
+    def are_all_blocked():
+        return all(user.world.machines[host].blocked for host in HOSTS[:3])
+
+    typed(user, "restore before.db --yes", KILLED, killed_at=are_all_blocked)
+    typed(user, f"{again} --yes")
+    assert not has_key(user) and len(user.world.promises.clusters) == 2
+    assert "Nothing to do" in typed(user, "restore --yes")
+
+
+def test_repair_still_goes_back_to_a_kept_copy_but_only_with_consent(user):
+    typed(user, "restore before.db --yes")
+    copy = re.search(r'"copy": "(\S+)"', typed(user, "undo --list -o json"))[1]
+    typed(user, f"repair --yes --rebuild --backup {copy}", 3)
+    typed(user, f"repair --yes --rebuild --backup {copy} --accept-data-loss")
+    assert has_key(user)
+
+
+@pytest.mark.parametrize("line", ["restore latest", "restore before.db --keep-revisions"])
+def test_what_needs_a_cluster_file_is_an_error(user, line):
+    result = user.site.run((*line.split(), "--yes", *user.site.selection))
+    assert result.code == 2 and "cluster file" in result.text and has_key(user)
