@@ -197,11 +197,15 @@ def delete(where: KeyCluster, names: tuple[str, ...], prefix: bool, dry_run: boo
 
     async def do() -> Any:
         async with where.client() as client:
-            if prefix and not where.call.yes and sys.stdin.isatty() and sys.stdout.isatty():
+            if not prefix:
+                return await client.kv.delete(key)
+            from etcdpilot.features.keys.prefix_deletion import delete_prefix
+
+            if not where.call.yes and sys.stdin.isatty() and sys.stdout.isatty():
                 from etcdpilot.features.keys.dry_delete import confirm_deletion
 
                 await confirm_deletion(client, key)
-            return await client.kv.delete(key, prefix=prefix)
+            return await delete_prefix(client, key)
 
     answer = asyncio.run(do())
     where.call.print_report(
