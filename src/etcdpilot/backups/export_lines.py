@@ -16,12 +16,17 @@ An export of the v2 store has `"api": "v2"` in its head, and further kinds of li
 import base64
 import binascii
 import json
+from collections.abc import Iterable
+from contextlib import suppress
 from copy import replace
-from typing import Any
+from json.encoder import encode_basestring, encode_basestring_ascii
+from typing import Annotated, Any
 
-from msgspec import Struct
+from msgspec import Meta, Struct
+from msgspec.json import Decoder
 
 from etcdpilot.files.user_files import json_mistake
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.v2_api import V2Logins
@@ -66,32 +71,58 @@ class End(Struct, frozen=True):
 
 
 Line = Head | LeaseLine | Pair | V2Directory | V2Logins | End
+ExportPart = Line | tuple[KeyValue, ...]  # keys are written a page at a time
+
+
+class TextPair(Struct, forbid_unknown_fields=True):
+    """Is the usual line, which msgspec reads and checks faster than `_line`."""
+
+    key: Annotated[str, Meta(min_length=1)]
+    value: str
+
+
+TEXT_PAIRS = Decoder(TextPair)
 
 
 def write_line(line: Line) -> str:
     match line:
         case Head(prefix, revision, keys, api):
-            fields = {"etcdpilot": FORMAT, "version": VERSION, **_of_bytes("prefix", prefix)}
-            fields |= {"revision": revision, "keys": keys} | ({} if api == "v3" else {"api": api})
+            kind = f'"etcdpilot": "{FORMAT}", "version": {VERSION}, {_field("prefix", prefix)}'
+            of_api = "" if api == "v3" else f', "api": "{api}"'
+            return f'{{{kind}, "revision": {revision}, "keys": {keys}{of_api}}}'
         case LeaseLine(lease, granted_ttl):
-            fields = {"lease": f"{lease & (1 << 64) - 1:x}", "granted_ttl": granted_ttl}
-        case Pair(key, value, lease):
-            named = {"lease": f"{lease & (1 << 64) - 1:x}"} if lease else {}
-            fields = {**_of_bytes("key", key), **_of_bytes("value", value), **named}
+            return f'{{{_lease_field(lease)}, "granted_ttl": {granted_ttl}}}'
+        case Pair():
+            return _pair_line(line)
         case V2Directory(key, lease):
-            fields = _of_bytes("directory", key) | ({"lease": f"{lease:x}"} if lease else {})
+            of_lease = f", {_lease_field(lease)}" if lease else ""
+            return f"{{{_field('directory', key)}{of_lease}}}"
         case V2Logins(enabled, users, roles):
             access = {name: {"read": read, "write": write} for name, read, write in roles}
-            fields = {"v2_auth": enabled, "users": dict(users), "roles": access}
+            return json.dumps({"v2_auth": enabled, "users": dict(users), "roles": access})
         case End(keys):
-            fields = {"end": True, "keys": keys}
-    text = json.dumps(fields, ensure_ascii=False)
-    # JSON escapes some control characters, but not those that only some terminals obey.
-    return text if text.isprintable() else json.dumps(fields)
+            return json.dumps({"end": True, "keys": keys})
+
+
+def write_pairs(pairs: Iterable[Pair | KeyValue]) -> bytes:
+    """Return the lines of these keys, each with its end."""
+    return "\n".join([*map(_pair_line, pairs), ""]).encode()
+
+
+def _pair_line(pair: Pair | KeyValue) -> str:
+    lease = f", {_lease_field(pair.lease)}" if pair.lease else ""
+    return f"{{{_field('key', pair.key)}, {_field('value', pair.value)}{lease}}}"
+
+
+def _lease_field(lease: int) -> str:
+    return f'"lease": "{lease & (1 << 64) - 1:x}"'
 
 
 def read_line(text: str, number: int, source: str) -> Line:
     """SpecError that names the line where it is none of an export's."""
+    with suppress(ValueError, RecursionError):
+        pair = TEXT_PAIRS.decode(text)
+        return Pair(pair.key.encode(), pair.value.encode())
     try:
         fields = json.loads(text)
         if not isinstance(fields, dict):
@@ -161,12 +192,15 @@ def _logins(fields: dict[str, Any]) -> V2Logins:
     )
 
 
-def _of_bytes(name: str, raw: bytes) -> dict[str, object]:
+def _field(name: str, raw: bytes) -> str:
     """As text where they are text, and else as base64: either way the same bytes come back."""
     try:
-        return {name: raw.decode()}
+        text = raw.decode()
     except UnicodeDecodeError:
-        return {f"{name}_base64": base64.b64encode(raw).decode()}
+        return f'"{name}_base64": "{base64.b64encode(raw).decode()}"'
+    quoted = encode_basestring(text)
+    # JSON escapes some control characters, but not those that only some terminals obey.
+    return f'"{name}": {quoted if quoted.isprintable() else encode_basestring_ascii(text)}'
 
 
 def _bytes(fields: dict[str, object], name: str) -> bytes:

@@ -39,6 +39,8 @@ class PrefixNumbers:
         folders = FOLDERS.match(key)
         if folders is None:
             return 0
+        if number := self._numbers.get(folders[0]):
+            return number
         for prefix, limit in ((folders[0], MOST_PREFIXES), (folders[1], 2 * MOST_PREFIXES)):
             if prefix not in self._numbers and len(self.prefixes) < limit:
                 self._numbers[prefix] = len(self.prefixes)
@@ -107,12 +109,10 @@ class KeyTally:
         for before, after in zip(self.before.partitions(), self.after.partitions(), strict=True):
             self.keys_before += len(before)
             self.keys_after += len(after)
-            for key, (value, number) in before.items():
-                if key not in after:
-                    self._lost[prefixes[number]] += 1
-                elif after.pop(key)[0] != value:
-                    self._changed[prefixes[number]] += 1
-            self._added.update(prefixes[number] for _, number in after.values())
+            for key, (_, number) in before.items() - after.items():
+                counts = self._changed if key in after else self._lost
+                counts[prefixes[number]] += 1
+            self._added.update(prefixes[after[key][1]] for key in after.keys() - before.keys())
             if len(before) + len(after) > FEW_KEYS:
                 yield
 

@@ -11,6 +11,7 @@ from itertools import pairwise
 import pytest
 
 from etcdpilot import Access, Client, Compacted, Delete, Put
+from etcdpilot.etcd.api import range_pages
 from etcdpilot.etcd.api.snapshots import SnapshotStream
 from etcdpilot.features.keys.queries import tree
 from etcdpilot.features.keys.views import tree_document
@@ -184,7 +185,7 @@ async def test_a_comparison_reads_large_values_after_small_ones_in_small_pages(e
     for number in range(70):
         await etcd.kv.put(f"/b/{number}", bytes(50_000))
     sizes = []
-    monkeypatch.setattr(digests, "PAGE_BYTES", 200_000)
+    monkeypatch.setattr(range_pages, "PAGE_BYTES", 200_000)
     monkeypatch.setattr(digests, "report", lambda now: sizes.extend([now.done] if now else []))
     members = dict.fromkeys("ab", digests.AnsweringMember(etcd, await etcd.maintenance.status()))
     await digests.PageByPage(members, 60).digests(math.inf)

@@ -160,7 +160,9 @@ class Recorded:
         chains = self.chains
         async with rebuilt(chains, await locate(chains, moment)) as snapshot:
             with BoltFile.open(snapshot.path) as database:
-                return sorted_keys(database, b""), "\n".join(snapshot.notes)
+                with sorted_keys(database, b"") as found:
+                    keys = list(found)
+                return keys, "\n".join(snapshot.notes)
 
     async def write(self, count: int, value: bytes = b"v") -> None:
         for number in range(count):

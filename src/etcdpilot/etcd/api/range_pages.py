@@ -23,13 +23,20 @@ CHEAP_TO_COUNT = 20_000  # keys
 
 class Pager:
     """Read up to `limit` keys from `start` to `end`, and pass the answer to `turn`, until
-    `is_done`. `keys_left`: about how many have not been read; 0 before the first page."""
+    `is_done`. `keys_left`: about how many have not been read; 0 before the first page.
 
-    def __init__(self, start: bytes, end: bytes, largest: int = LARGEST_PAGE) -> None:
+    etcd limits a page by keys, not by bytes, and large values can follow small ones. If the
+    `whole_size` of all keys is given, their mean size limits the pages too.
+    """
+
+    def __init__(
+        self, start: bytes, end: bytes, largest: int = LARGEST_PAGE, whole_size: int = 0
+    ) -> None:
         self.start, self.end, self.limit = start, end, min(FIRST_PAGE, largest)
         self.is_done, self.keys_left = False, 0
         self._last_end, self._largest = end, largest
         self._prefix, self._shorten_by = b"", 1
+        self._whole_size, self.keys_read = whole_size, 0
 
     def covered_by(self, page: RangeResult) -> tuple[bytes, bytes]:
         """The range of which this answer has every key. The next page begins at its end."""
@@ -39,6 +46,7 @@ class Pager:
         reaches_the_end = self.end == self._last_end
         self.is_done = reaches_the_end and not page.more
         self.keys_left = (page.count if reaches_the_end else self.keys_left) - len(page.kvs)
+        self.keys_read += len(page.kvs)
         if page.more:
             self._prefix, self._shorten_by = _common_prefix(self.start, page.kvs[-1].key), 1
         else:  # doubling, so that a long prefix does not cost one empty page for each byte
@@ -64,6 +72,9 @@ class Pager:
             return self.limit
         size = sum(len(kv.key) + len(kv.value) for kv in page.kvs)
         fitting = PAGE_BYTES * len(page.kvs) // max(1, size)
+        if self._whole_size:
+            keys = self.keys_read + self.keys_left
+            fitting = min(fitting, PAGE_BYTES * keys // self._whole_size)
         justified = max(self.limit, GROWTH * len(page.kvs))
         return max(1, min(self._largest, fitting, justified))
 

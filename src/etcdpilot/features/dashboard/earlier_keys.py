@@ -237,8 +237,8 @@ async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedClust
 
 
 def keys_in(snapshot: BackupInput, prefix: bytes) -> list[KeyValue]:
-    with opened_snapshot(snapshot) as database:
-        return sorted_keys(database, prefix)
+    with opened_snapshot(snapshot) as database, sorted_keys(database, prefix) as found:
+        return list(found)
 
 
 async def one_by_one(kvs: Sequence[KeyValue]) -> AsyncIterator[KeyValue]:

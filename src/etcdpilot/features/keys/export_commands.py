@@ -22,7 +22,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.export_lines import Line
+    from etcdpilot.backups.export_lines import ExportPart
     from etcdpilot.features.keys.past import PastState
 
 API = partial(click.option, "--api", type=click.Choice(("v2", "v3")), default="v3")
@@ -84,19 +84,22 @@ async def export_past(past: PastState, prefix: bytes, revision: int) -> None:
         await export_cluster(past.where, prefix, revision)
 
 
-async def print_export(lines: AsyncIterator[Line]) -> None:
-    from etcdpilot.backups.export_lines import Head, Pair, write_line
+async def print_export(parts: AsyncIterator[ExportPart]) -> None:
+    from etcdpilot.backups.export_lines import Head, Pair, write_line, write_pairs
     from etcdpilot.features.keys.views import Counter
 
     counter, keys, expected, amount = Counter(), 0, 0, 0
     out = sys.stdout.buffer
-    async for line in lines:
-        out.write(write_line(line).encode() + b"\n")
-        if isinstance(line, Pair):
-            keys, amount = keys + 1, amount + line.size
-            counter.show(keys, expected, amount)
-        elif isinstance(line, Head):
-            expected = line.keys
+    async for part in parts:
+        if isinstance(part, tuple):
+            amount += out.write(write_pairs(part))
+            keys += len(part)
+        else:
+            amount += out.write(write_line(part).encode() + b"\n")
+            keys += isinstance(part, Pair)
+        if isinstance(part, Head):
+            expected = part.keys
+        counter.show(keys, expected, amount)
     out.flush()
     counter.end()
     if not sys.stdout.isatty():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from copy import replace
-from itertools import pairwise
+from itertools import islice, pairwise
 from typing import TYPE_CHECKING
 
 import click
@@ -35,7 +35,7 @@ from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.kept_copies import is_kept_name
 from etcdpilot.observing.keys.key_history import oldest_revision
-from etcdpilot.workflows.keys.backup_keys import sorted_keys
+from etcdpilot.workflows.keys.backup_keys import SortedKeys, sorted_keys
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -128,7 +128,8 @@ async def keys_then(
         async with offline.database() as database:
             if cluster_id and past.backup:
                 warn_if_foreign(past.backup, database, cluster_id)
-            yield page_of(database, wanted)
+            with sorted_keys(database, wanted.key, wanted.revision) as keys:
+                yield page_of(keys, wanted, read_revisions(database).current)
     else:
         async with keys_in_etcd(past.where, wanted) as found:
             yield found
@@ -142,11 +143,10 @@ def warn_if_foreign(name: str, database: BoltFile, cluster_id: int) -> None:
         warn(f"{name} is of another cluster, or from before a restore. Its members: {members}")
 
 
-def page_of(database: BoltFile, wanted: KeySelection) -> KeyPage:
-    found = sorted_keys(database, wanted.key, wanted.revision)
-    found = found if wanted.prefix else [each for each in found if each.key == wanted.key]
-    header = Header(0, 0, wanted.revision or read_revisions(database).current, 0)
-    return KeyPage(header, len(found), each_of(tuple(found[: wanted.limit or None])))
+def page_of(below: SortedKeys, wanted: KeySelection, newest: int) -> KeyPage:
+    found = below if wanted.prefix else [x for x in islice(below, 1) if x.key == wanted.key]
+    header = Header(0, 0, wanted.revision or newest, 0)
+    return KeyPage(header, len(found), each_of(islice(found, wanted.limit or None)))
 
 
 async def with_recorded(

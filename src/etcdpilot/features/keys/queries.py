@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
+from itertools import batched
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -15,11 +17,13 @@ from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.export_lines import Line
+    from etcdpilot.backups.export_lines import ExportPart
     from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.keys.arguments import KeyCluster
     from etcdpilot.features.keys.tree import Branch
+
+LEASES_AT_ONCE = 64
 
 
 class KeySelection(Struct, frozen=True):
@@ -76,9 +80,9 @@ async def keys_in_etcd(where: KeyCluster, wanted: KeySelection) -> AsyncIterator
         yield await get(client, wanted)
 
 
-async def each_of(kvs: tuple[KeyValue, ...]) -> AsyncIterator[KeyValue]:
-    for kv in kvs:
-        yield kv
+async def each_of[Item](items: Iterable[Item]) -> AsyncIterator[Item]:
+    for item in items:
+        yield item
 
 
 async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
@@ -99,9 +103,10 @@ async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
                     root.add(parts_of(key, prefix, depth), size)
                 return root
         root = Branch()
-        async for kv in client.kv.scan(prefix) if first.more else each_of(first.kvs):
-            root.add(parts_of(kv.key, prefix, depth), size_of(kv))
-            if root.keys % 1000 == 0:
+        async for page in client.kv.pages(prefix) if first.more else each_of((first.kvs,)):
+            for kv in page:
+                root.add(parts_of(kv.key, prefix, depth), size_of(kv))
+            if first.more and root.keys:
                 report(DownloadProgress(what, root.size, root.size * first.count // root.keys))
         return root
     finally:
@@ -140,20 +145,23 @@ async def watch(
             start = gone.revision
 
 
-async def export(client: CoreClient, prefix: bytes, revision: int = 0) -> AsyncIterator[Line]:
+async def export(client: CoreClient, prefix: bytes, revision: int = 0) -> AsyncIterator[ExportPart]:
     """The lines of an export: one state of the store, in the order of bytes."""
-    from etcdpilot.backups.export_lines import End, Head, LeaseLine, Pair
+    from etcdpilot.backups.export_lines import End, Head, LeaseLine
 
-    found = await get(client, KeySelection(prefix, prefix=True, revision=revision))
-    yield Head(prefix, revision or found.header.revision, found.count)
-    leases: set[int] = set()
-    keys = 0
-    async for kv in found.kvs:
-        if kv.lease and kv.lease not in leases:
-            leases.add(kv.lease)
-            yield LeaseLine(kv.lease, (await client.leases.time_to_live(kv.lease)).granted_ttl)
-        keys += 1
-        yield Pair(kv.key, kv.value, kv.lease)
+    counted = await client.kv.range(prefix, prefix=True, revision=revision, count_only=True)
+    revision = revision or counted.header.revision
+    yield Head(prefix, revision, counted.count)
+    leases, keys = {0}, 0
+    async for page in client.kv.pages(prefix, revision=revision):
+        new = sorted({kv.lease for kv in page} - leases)
+        leases.update(new)
+        for some in batched(new, LEASES_AT_ONCE, strict=False):
+            times = await asyncio.gather(*map(client.leases.time_to_live, some))
+            for lease, time in zip(some, times, strict=True):
+                yield LeaseLine(lease, time.granted_ttl)
+        keys += len(page)
+        yield page
     yield End(keys)
 
 

@@ -11,6 +11,8 @@ from heapq import merge
 from itertools import groupby, pairwise
 from operator import itemgetter
 
+PART = re.compile(rb"/[^/]*|[^/]+")
+
 
 class Leaves:
     """Names in rising order, each with the size of one key. Packed, because an object for each of a
@@ -74,4 +76,4 @@ class Branch:
 
 def parts_of(key: bytes, prefix: bytes, depth: int) -> list[bytes]:
     """`/a/b/c` below `/a` is `/b`, `/c`: its first `depth` parts."""
-    return re.findall(rb"/[^/]*|[^/]+", key[len(prefix) :])[:depth]
+    return PART.findall(key, len(prefix))[:depth]

@@ -7,6 +7,7 @@ import base64
 import sys
 import time
 from collections.abc import Iterator
+from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -120,10 +121,10 @@ def tree_lines(root: Branch, name: bytes) -> Iterator[str]:
     memory."""
 
     def rows() -> Iterator[tuple[str, str, str]]:
-        yield cells((printable(name) or "(all)", root.keys, root.size))
-        yield from map(cells, _rows(root, 1))
+        yield printable(name) or "(all)", *cells(root.keys, root.size)
+        yield from _rows(root, 1)
 
-    lengths = {tuple(map(len, row)) for row in rows()}
+    lengths = {(len(path), len(keys), len(amount)) for path, keys, amount in rows()}
     _, of_keys, of_amount = (max(column) for column in zip(*lengths, strict=True))
     room = terminal_width() - of_keys - of_amount - 4 if sys.stdout.isatty() else sys.maxsize
     of_paths = max((length for length, *_ in lengths if length <= room), default=0)
@@ -134,18 +135,19 @@ def tree_lines(root: Branch, name: bytes) -> Iterator[str]:
         yield f"{path.ljust(of_paths)}  {keys.rjust(of_keys)}  {amount.rjust(of_amount)}"
 
 
-def cells(row: tuple[str, int, int]) -> tuple[str, str, str]:
-    return row[0], plural(row[1], "key"), size(row[2])
+@lru_cache(4096)
+def cells(keys: int, amount: int) -> tuple[str, str]:
+    return plural(keys, "key"), size(amount)
 
 
-def _rows(branch: Branch, level: int) -> Iterator[tuple[str, int, int]]:
+def _rows(branch: Branch, level: int) -> Iterator[tuple[str, str, str]]:
     for part, first in branch.below():
         name, below = part, first
         # A street without a crossing is one line.
         while not below.own and len(next_ones := list(islice(below.below(), 2))) == 1:
             ((more, below),) = next_ones
             name += more
-        yield "  " * level + printable(name), below.keys, below.size
+        yield "  " * level + printable(name), *cells(below.keys, below.size)
         if below.keys > below.own:
             yield from _rows(below, level + 1)
 

@@ -13,7 +13,7 @@ from google_crc32c import extend
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
 from etcdpilot.libs.snapshot.crc import CrcPiece, joined
-from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket
+from etcdpilot.libs.snapshot.mvcc import KEYS, key_bucket, record_named
 from etcdpilot.libs.snapshot.records import is_tombstone, key_value, names_and_keys
 
 PARTS = 1024  # only the keys of one part are in a dict at a time
@@ -81,13 +81,7 @@ class LiveRecords:
     def value_in(self, database: BoltFile, key: bytes) -> bytes:
         """Read the value of a key that has one of the suffixes. It is empty if there is none."""
         wanted = self.with_suffix.get(key)
-        if wanted is None:
-            return b""
-        for leaf in database.leaves(key_bucket(database), wanted):
-            for name, content in leaf.items():
-                if name == wanted:
-                    return key_value(content).value
-        return b""
+        return b"" if wanted is None else key_value(record_named(database, wanted)).value
 
     def hash_in(self, database: BoltFile) -> int:
         """Compute etcd's hash of keys over the live records alone."""

@@ -103,6 +103,15 @@ def records(
                 yield name, value
 
 
+def record_named(database: BoltFile, name: bytes) -> bytes:
+    """The raw value of one record. Corrupt if there is none of this name."""
+    for leaf in database.leaves(key_bucket(database), name):
+        for each, record in leaf.items():
+            if each == name:
+                return record
+    raise Corrupt(f"the record {name!r} is missing")
+
+
 def live_names(
     database: BoltFile, *, at: int | None = None, prefix: bytes = b""
 ) -> dict[bytes, bytes]:

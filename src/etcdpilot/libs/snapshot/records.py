@@ -2,19 +2,24 @@
 
 A record's name is the main revision (u64, big endian), `_`, the sub revision, and `t` for a
 tombstone. Its value is the protobuf message mvccpb.KeyValue: key 1, create_revision 2, mod_revision
-3, version 4, value 5, lease 6. The few fields are read here by hand: a generic decoder costs more
-than reading the file.
+3, version 4, value 5, lease 6.
 """
+
+__lazy_modules__ = ["google.protobuf.message", "etcdpilot.libs.messages"]
 
 import struct
 from collections.abc import Iterator
 
+from google.protobuf.message import DecodeError
+
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.snapshot.bbolt import Corrupt, Leaf
 from etcdpilot.libs.varint import read_varint
 
 REVISION = struct.Struct(">QcQ")
 LIVE_SIZE, TOMBSTONE_SIZE = 17, 18  # bytes of a record's name
+UNSIGNED = 2**64 - 1
 
 
 def revision_of(name: bytes) -> tuple[int, int]:
@@ -63,13 +68,12 @@ def names_and_keys(leaf: Leaf) -> Iterator[tuple[bytes, bytes]]:
 
 def key_value(record: bytes) -> KeyValue:
     """The key-value pair. Corrupt if the bytes are not such a message."""
-    texts, numbers = {1: b"", 5: b""}, {2: 0, 3: 0, 4: 0, 6: 0}
-    for number, value in fields(record):
-        if isinstance(value, bytes):
-            texts[number] = value
-        else:
-            numbers[number] = value
-    return KeyValue(texts[1], texts[5], numbers[2], numbers[3], numbers[4], numbers[6])
+    try:
+        kv = MESSAGES["KeyValue"].FromString(record)
+    except DecodeError:
+        raise Corrupt("a record is not a key with its value") from None
+    lease = kv.lease & UNSIGNED  # as the table of leases is read
+    return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, lease)
 
 
 def fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import ExitStack
 from pathlib import Path
 
-from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, Pager
+from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Denied
 from etcdpilot.etcd.keys import key_range
@@ -20,13 +20,27 @@ from etcdpilot.observing.keys.snapshot_comparison import OWN
 # A snapshot file, or a member. It needs no quorum, and answers with what it has applied.
 Side = Path | CoreClient | None  # None has no keys
 
-QUESTION_SECONDS = 3.5  # with the work around it, a question waits at most 5 s
+QUESTION_SECONDS = 3.5  # with the work around it, a question waits 5 s
 REQUEST_SECONDS = 30.0
 BEST_BYTES_PER_SECOND = 250e6  # what cannot be done even at this speed is not begun
 BYTES_BETWEEN_PAUSES = 256 << 10
-# etcd limits a page by keys, not by bytes, and large values can follow small ones.
-SMALL_DATABASE, CAUTIOUS_PAGE = 32 << 20, 128
+# Small keys cost time by their number, which the size of a database does not show.
+SMALL_KEY, SECONDS_PER_SMALL_KEY, MOST_FOR_SMALL_KEYS = 512, 50e-6, 60.0
 TOO_SLOW = Unknown("it would take too long")
+
+
+class Patience:
+    """Extends a time limit for each small key that has been read."""
+
+    def __init__(self, limit: asyncio.Timeout) -> None:
+        self._limit, self._left = limit, MOST_FOR_SMALL_KEYS
+
+    def note(self, keys: int, size: int) -> None:
+        end = self._limit.when()
+        if end is not None and size <= keys * SMALL_KEY and not self._limit.expired():
+            more = min(self._left, keys * SECONDS_PER_SMALL_KEY)
+            self._left -= more
+            self._limit.reschedule(end + more)
 
 
 async def count_differences(
@@ -35,14 +49,14 @@ async def count_differences(
     """Count what happens to the keys of `before` if `after` replaces it.
 
     Values are compared, not revisions, so the sides may be of different clusters. The keys of our
-    own locks and test writes do not count.
+    own locks and test writes do not count. Many small keys get more than `seconds`.
     """
     try:
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(seconds) as limit:
             size = await size_of(before) + await size_of(after)
             if seconds is not None and size > seconds * BEST_BYTES_PER_SECOND:
                 return TOO_SLOW
-            return Known(await counted(before, after, prefix))
+            return Known(await counted(before, after, prefix, Patience(limit)))
     except TimeoutError:
         return TOO_SLOW
     except Denied:
@@ -63,46 +77,48 @@ async def size_of(side: Side) -> int:
     return (await side.maintenance.status(timeout=REQUEST_SECONDS)).most_in_use
 
 
-async def counted(before: Side, after: Side, prefix: bytes) -> KeyCounts:
+async def counted(before: Side, after: Side, prefix: bytes, patience: Patience) -> KeyCounts:
     with ExitStack() as files:
         tally = KeyTally(files)
-        revision_before = await read_side(before, prefix, tally.before)
-        revision_after = await read_side(after, prefix, tally.after)
+        revision_before = await read_side(before, prefix, tally.before, patience)
+        revision_after = await read_side(after, prefix, tally.after, patience)
         for _ in tally.count():
             await asyncio.sleep(0)
     rows = tuple(PrefixCount(*row) for row in tally.rows())
     return KeyCounts(rows, tally.keys_before, tally.keys_after, revision_before, revision_after)
 
 
-async def read_side(side: Side, prefix: bytes, into: HashedKeys) -> int:
+async def read_side(side: Side, prefix: bytes, into: HashedKeys, patience: Patience) -> int:
     """Return the revision that was read."""
     if side is None:
         return 0
     if isinstance(side, Path):
-        return await read_snapshot(side, prefix, into)
-    return await read_served(side, prefix, into)
+        return await read_snapshot(side, prefix, into, patience)
+    return await read_served(side, prefix, into, patience)
 
 
-async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys) -> int:
+async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys, patience: Patience) -> int:
     """Read it in the event loop, with pauses: a thread would go on after a timeout."""
-    since_pause = 0
+    keys = size = 0  # since the last pause
     with BoltFile.open(path) as database:
         for name, record in records(database):
             pair = key_value(record)
             # A restore that raises the revision leaves the empty key, which no client can read.
             if pair.key and pair.key.startswith(prefix) and not pair.key.startswith(OWN):
                 into.add(pair.key, None if is_tombstone(name) else pair.value)
-            since_pause += len(record)
-            if since_pause > BYTES_BETWEEN_PAUSES:
-                since_pause = 0
+            keys, size = keys + 1, size + len(record)
+            if size > BYTES_BETWEEN_PAUSES:
+                patience.note(keys, size)
+                keys = size = 0
                 await asyncio.sleep(0)
         return read_revisions(database).current
 
 
-async def read_served(member: CoreClient, prefix: bytes, into: HashedKeys) -> int:
+async def read_served(
+    member: CoreClient, prefix: bytes, into: HashedKeys, patience: Patience
+) -> int:
     """Read all keys at one revision. If that is compacted meanwhile, go on at a newer one."""
-    is_small = await size_of(member) <= SMALL_DATABASE
-    pager = Pager(*key_range(prefix, True, b""), LARGEST_PAGE if is_small else CAUTIOUS_PAGE)
+    pager = Pager(*key_range(prefix, True, b""), whole_size=await size_of(member))
     first_revision = revision = 0
     while not pager.is_done:
         try:
@@ -122,6 +138,7 @@ async def read_served(member: CoreClient, prefix: bytes, into: HashedKeys) -> in
         for pair in page.kvs:
             if not pair.key.startswith(OWN):
                 into.add(pair.key, pair.value)
+        patience.note(len(page.kvs), sum(len(x.key) + len(x.value) for x in page.kvs))
         revision = revision or page.header.revision
         first_revision = first_revision or revision
         pager.turn(page)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from google_crc32c import extend
 from msgspec import Struct
 
-from etcdpilot.etcd.api.range_pages import FIRST_PAGE, PAGE_BYTES, Pager
+from etcdpilot.etcd.api.range_pages import FIRST_PAGE, Pager
 from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.transport.probe_deadlines import scaled
@@ -237,10 +237,11 @@ class PageByPage:
         self._hashes = dict.fromkeys(members, 0)
         self._failed: Digests = {}
         self._within = within
-        self._pager = Pager(*key_range(b"", True, b""), KEYS_OF_A_PAGE)
+        # The pages of all members are in memory at once.
+        whole_size = len(members) * max(each.status.most_in_use for each in members.values())
+        self._pager = Pager(*key_range(b"", True, b""), KEYS_OF_A_PAGE, whole_size)
         self._pager.limit = 1  # until the number of keys is known
-        self._in_use = max(each.status.most_in_use for each in members.values())
-        self._keys = self._bytes = 0
+        self._bytes = 0
 
     async def digests(self, seconds: float) -> Digests:
         """After `seconds`, only a difference in the keys so far is a result."""
@@ -276,11 +277,6 @@ class PageByPage:
         if first := next(iter(pages.values()), None):
             self._pager.turn(first)
             self._report(first)
-            # The next values may be far larger than these, so the mean of all counts too. The
-            # pages of all members are in memory at once.
-            keys = self._keys + self._pager.keys_left
-            fitting = PAGE_BYTES * keys // max(1, self._in_use * len(pages))
-            self._pager.limit = max(1, min(self._pager.limit, fitting))
 
     async def _read_page(self) -> dict[str, RangeResult]:
         pages: dict[str, RangeResult] = {}
@@ -320,9 +316,9 @@ class PageByPage:
         self._failed[name] = why
 
     def _report(self, page: RangeResult) -> None:
-        self._keys += len(page.kvs)
         self._bytes += sum(len(kv.key) + len(kv.value) for kv in page.kvs)
-        expected = self._bytes + self._bytes * max(0, self._pager.keys_left) // max(1, self._keys)
+        left, read = max(0, self._pager.keys_left), max(1, self._pager.keys_read)
+        expected = self._bytes + self._bytes * left // read
         report(DownloadProgress("comparing the keys of the members", self._bytes, expected))
 
 

@@ -98,9 +98,10 @@ class Inventory:
         if asyncio.get_running_loop().time() >= deadline:
             return TOO_SLOW
         try:
-            async with AsyncExitStack() as stack, asyncio.timeout_at(deadline):
-                first = await self.keys_of(before, stack)
-                second = first if after == before else await self.keys_of(after, stack)
+            async with AsyncExitStack() as stack:
+                async with asyncio.timeout_at(deadline):
+                    first = await self.keys_of(before, stack)
+                    second = first if after == before else await self.keys_of(after, stack)
                 left = deadline - asyncio.get_running_loop().time()
                 return await count_differences(first, second, seconds=left)
         except TimeoutError:

@@ -1,7 +1,8 @@
 """What differs between two sets of keys, each in the order of bytes."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from enum import Enum
+from operator import itemgetter
 
 from msgspec import Struct
 
@@ -28,20 +29,29 @@ class KeyDifference(Struct, frozen=True):
         return DifferenceKind.REMOVED if self.after is None else DifferenceKind.CHANGED
 
 
+async def side_by_side[Item](
+    ones: AsyncIterator[Item], others: AsyncIterator[Item], key_of: Callable[[Item], bytes]
+) -> AsyncIterator[tuple[bytes, Item | None, Item | None]]:
+    """Yield each key with what both sides have for it, unless that is equal.
+
+    Both are read once, so memory does not grow with them.
+    """
+    one, other = await anext(ones, None), await anext(others, None)
+    while one is not None or other is not None:
+        if one is not None and (other is None or key_of(one) < key_of(other)):
+            yield key_of(one), one, None
+            one = await anext(ones, None)
+        elif other is not None and (one is None or key_of(other) < key_of(one)):
+            yield key_of(other), None, other
+            other = await anext(others, None)
+        else:
+            if one is not None and one != other:
+                yield key_of(one), one, other
+            one, other = await anext(ones, None), await anext(others, None)
+
+
 async def differences(
     before: AsyncIterator[Named], after: AsyncIterator[Named]
 ) -> AsyncIterator[KeyDifference]:
-    """Both sides are read once, side by side; memory does not grow with them."""
-    old, new = await anext(before, None), await anext(after, None)
-    while old is not None or new is not None:
-        if new is None or (old is not None and old[0] < new[0]):
-            assert old is not None
-            yield KeyDifference(old[0], old[1], None)
-            old = await anext(before, None)
-        elif old is None or new[0] < old[0]:
-            yield KeyDifference(new[0], None, new[1])
-            new = await anext(after, None)
-        else:
-            if old[1] != new[1]:
-                yield KeyDifference(old[0], old[1], new[1])
-            old, new = await anext(before, None), await anext(after, None)
+    async for key, old, new in side_by_side(before, after, itemgetter(0)):
+        yield KeyDifference(key, old[1] if old else None, new[1] if new else None)

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
 from copy import replace
 from dataclasses import dataclass, field
+from operator import attrgetter
 
 from msgspec import Struct
 
@@ -21,7 +22,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import EventType, TxnResult
 from etcdpilot.workflows.keys import writes
-from etcdpilot.workflows.keys.differences import KeyDifference
+from etcdpilot.workflows.keys.differences import KeyDifference, side_by_side
 from etcdpilot.workflows.keys.writes import CALL_SECONDS, MOST_BYTES, PAUSE_SECONDS, TOO_BIG, TRIES
 
 # etcd allows 128 operations, and a nested transaction gets what the outer one leaves.
@@ -82,7 +83,9 @@ async def plan_undo(
     revision = (await client.kv.range(prefix, prefix=True, count_only=True)).header.revision
     is_alive = {0: True}
     reversals, expired, leased = [], [], []
-    async for each in side_by_side(client.kv.scan(prefix, revision=revision), earlier):
+    present = client.kv.scan(prefix, revision=revision)
+    async for key, now, then in side_by_side(present, earlier, attrgetter("key")):
+        each = Reversal(key, now, then)
         if only_keys is not None and each.key not in only_keys:
             continue
         if (only_missing and each.now) or is_same(each.now, each.earlier):
@@ -101,19 +104,6 @@ async def plan_undo(
         else:
             expired.append(each)
     return UndoPlan(prefix, revision, tuple(reversals), tuple(expired), tuple(leased))
-
-
-async def side_by_side(
-    present: AsyncIterator[KeyValue], earlier: AsyncIterator[KeyValue]
-) -> AsyncIterator[Reversal]:
-    new, old = await anext(present, None), await anext(earlier, None)
-    while new is not None or old is not None:
-        key = min(each.key for each in (new, old) if each is not None)
-        now = new if new is not None and new.key == key else None
-        then = old if old is not None and old.key == key else None
-        yield Reversal(key, now, then)
-        new = await anext(present, None) if now else new
-        old = await anext(earlier, None) if then else old
 
 
 def is_same(one: KeyValue | None, other: KeyValue | None) -> bool:

@@ -62,6 +62,17 @@ def test_etcd_visits_each_key_a_few_times_however_many_pages_there_are(key_of, m
     assert requests < 3 * len(keys) / 50
 
 
+@pytest.mark.parametrize(("whole_size", "limit"), [(40 << 20, 10_000), (4 << 30, 195)])
+def test_small_keys_get_small_pages_only_if_the_database_has_room_for_large_ones(whole_size, limit):
+    pager = Pager(b"\0", b"\0", whole_size=whole_size)
+    for _ in range(3):
+        numbers = range(pager.keys_read, pager.keys_read + pager.limit)
+        kvs = tuple(KeyValue(b"/%08d" % number, b"", 1, 1, 1, 0) for number in numbers)
+        pager.end = b"\0"
+        pager.turn(RangeResult(Header(1, 1, 1, 1), kvs, 200_000 - pager.keys_read, True))
+    assert pager.limit == limit
+
+
 def test_pages_become_smaller_if_one_takes_too_long_but_not_endlessly():
     pager = Pager(b"\0", b"\0")
     pager.limit = range_pages.LARGEST_PAGE

@@ -1,0 +1,41 @@
+"""The keys of a backup in their order, and their comparison within a time limit."""
+
+import asyncio
+import random
+
+import pytest
+
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.events import record_name, record_value
+from etcdpilot.libs.snapshot.writer import write_snapshot
+from etcdpilot.observing.keys.key_counts import Patience
+from etcdpilot.workflows.keys.backup_keys import sorted_keys
+
+
+@pytest.mark.parametrize("revision", [0, 150])
+@pytest.mark.parametrize("prefix", [b"", b"/1"])
+def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix, revision):
+    draw, records, live = random.Random(1), [], {}
+    for at in range(2, 300):
+        key, is_deletion = b"/%d\xff" % draw.randrange(40), draw.random() < 0.3
+        kv = KeyValue(key, draw.randbytes(draw.choice((0, 9, 5000))), at, at, 1, 0)
+        records.append((record_name(at, 0, is_deletion=is_deletion), record_value(kv)))
+        if key.startswith(prefix) and at <= (revision or at):
+            live[key] = None if is_deletion else kv
+    write_snapshot(tmp_path / "db", {b"key": records, b"meta": []})
+
+    expected = [live[key] for key in sorted(live) if live[key]]
+    with BoltFile.open(tmp_path / "db") as file, sorted_keys(file, prefix, revision) as found:
+        assert len(found) == len(expected) > 0
+        assert [kv for page in found.pages() for kv in page] == expected
+
+
+@pytest.mark.parametrize(
+    ("keys", "size", "more"), [(10**6, 100, 50), (10**8, 100, 60), (10**6, 1000, 0)]
+)
+async def test_only_small_keys_extend_the_time_of_a_comparison(keys, size, more):
+    async with asyncio.timeout(100) as limit:
+        end = limit.when()
+        Patience(limit).note(keys, keys * size)
+        assert limit.when() - end == pytest.approx(more)
