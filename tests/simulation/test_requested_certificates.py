@@ -106,3 +106,12 @@ def test_a_wrong_address_creates_no_request(begin, address):
     result = user.site.run(("pki", "request", "--new-address", address), 0, user.between_steps)
     assert result.code == 2, result.text
     assert not list(user.site.state.rglob("*.csr"))
+
+
+def test_a_member_whose_removal_is_pending_can_get_new_certificates(begin):
+    user = begin(tls="requested")
+    with user.site.editing() as document:
+        document["members"].pop(1)
+    assert user.type("pki request etcd-1").code == 0
+    imported = import_signed(user)
+    assert imported.code == 0 and "etcd-1-peer" in imported.text, imported.text

@@ -41,6 +41,7 @@ from etcdpilot.state.certificate_requests import RequestFolder
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.context import cluster_context
+from etcdpilot.workflows.context.machines import former_machines
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -95,6 +96,9 @@ def make_requests(
             f"The certificate of {OPERATOR_PAIR} is a client certificate, which has no addresses.",
             remedy=Remedy("Request it by its name:", Command("pki request {}", OPERATOR_PAIR)),
         )
+    # A member that the cluster file no longer has may be needed for the quorum of its own removal.
+    gone, _ = former_machines(wanted, state)
+    wanted = replace(wanted, members=(*wanted.members, *(x for x in gone if x.name in owners)))
     all_of_them = tuple(wanted_requests(with_addresses(wanted, addresses)))
     known = dict.fromkeys(owner for owner, _, _ in all_of_them)
     if unknown := sorted(set(owners) - set(known)):
