@@ -17,7 +17,12 @@ from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOper
 from etcdpilot.model.steps.member_steps import RemoveMember, UpdateMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from etcdpilot.planning.converge.encryption import PeerScheme, peer_schemes, transitional_spec
+from etcdpilot.planning.converge.encryption import (
+    PeerScheme,
+    peer_schemes,
+    tls_migration_refusals,
+    transitional_spec,
+)
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.process_options import environment_options
 from etcdpilot.workflows.context.machines import note_machines
@@ -257,6 +262,14 @@ def test_a_stopped_cluster_starts_with_certificates_for_its_old_addresses():
 def test_members_whose_hosts_have_new_addresses_do_not_start_at_the_old_ones():
     names = ("etcd-0", "etcd-1", "etcd-2")
     assert not plan_of(stopped_with_new_urls(three(TlsMode.MUTUAL), *names)).continues
+
+
+def test_several_new_members_are_added_after_the_change_to_https():
+    site = three(TlsMode.MUTUAL)
+    new = (replace(site.wanted.members[0], name=name) for name in ("etcd-3", "etcd-4"))
+    site.wanted = replace(site.wanted, members=(*site.wanted.members, *new))
+    (refusal,) = tls_migration_refusals(site.inputs())
+    assert "Take them out of the cluster file" in str(refusal.remedy)
 
 
 def test_a_member_that_is_lost_during_the_change_to_https_can_be_removed_but_not_replaced():

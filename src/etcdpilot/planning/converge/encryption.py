@@ -183,7 +183,10 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     )
     absent = names - observed.names - (set() if is_waiting else later)
     if joining := sorted(absent | (names & observed.learners)):
-        if len(names) > 1:
+        are_new = absent == set(joining) and not any(x.retire for x in inputs.wanted.members)
+        if are_new and len(joining) > 1:  # `member remove` of one would have to add the others
+            remedy = Remedy("Take them out of the cluster file, and add them after this change.")
+        elif len(names) > 1:
             remedy = Remedy(
                 "Add it again after this change. Remove it first, also if it replaces a member that is gone for good:",
                 Command("member remove {}", joining[0]),
