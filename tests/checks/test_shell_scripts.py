@@ -20,7 +20,7 @@ import pytest
 import etcdpilot
 from etcdpilot.clusterfile.load import load
 from etcdpilot.hosts import lock
-from etcdpilot.hosts.data_directory import member_data
+from etcdpilot.hosts.data_directory import member_data, own_data
 from etcdpilot.hosts.scripts.old_systems import portable
 from etcdpilot.hosts.scripts.shell_words import PREAMBLE
 from etcdpilot.model.spec.consumers import Program
@@ -101,6 +101,8 @@ def is_script(source, text):
 
 def prelude(source, text):
     """Return what its runner puts before it. If that is missing, its variables are unassigned."""
+    if source.module == own_data.__name__:
+        return own_data.OWN_PLACES
     if source.module == member_data.__name__ or text in (PUBLISH, *vars(member_data).values()):
         return member_data.PLACES
     return OWN_ENGINE if source.module == containers.__name__ else ""

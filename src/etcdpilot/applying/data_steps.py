@@ -1,10 +1,9 @@
 """Carries out the steps that stage, block and swap data. They know each member as a `DataPlace`."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from copy import replace
-from functools import partial
 from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
@@ -13,8 +12,7 @@ from etcdpilot.applying.restored_auth import write_with_auth
 from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.libs.snapshot.continuation import write_raised
-from etcdpilot.model.state.restore_record import Restore, can_bump
+from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.model.steps.restore_steps import ActivateRestoredData, PrepareData
 from etcdpilot.state.restores import recovery_folder
@@ -43,18 +41,15 @@ async def prepare_data(step: PrepareData, restore: Restore, context: StepContext
     """
     wanted, stamp = context.wanted, time_suffix(context)
     peer_urls = {name: wanted.member(name).advertise_peer_urls for name in restore.members}
-    async with (
-        with_auth_of_file(restore, context) as with_auth,
-        adapted_to_restore_tool(with_auth, context) as for_tool,
-    ):
+    async with with_auth_of_file(restore, context) as source:
         new = {}
         for name in step.members:
             new[name] = NewMemberData(
                 name,
                 peer_urls,
                 restore.token,
-                for_tool.source,
-                for_tool.bump,
+                source,
+                restore.bump,
                 restore.mark,
                 stamp,
                 release=wanted.version,
@@ -64,44 +59,17 @@ async def prepare_data(step: PrepareData, restore: Restore, context: StepContext
 
 
 @asynccontextmanager
-async def with_auth_of_file(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
-    """Yield the restore with a snapshot that has the users and roles of the cluster file."""
+async def with_auth_of_file(restore: Restore, context: StepContext) -> AsyncIterator[RestoreSource]:
+    """Yield the snapshot, or a temporary copy with the users and roles of the cluster file."""
     if restore.auth is None or not restore.auth.changes:
-        yield restore
+        yield restore.source
         return
-    write = partial(write_with_auth, auth=restore.auth)
-    async with rewritten(restore, "with-auth.snapshot", write, context) as changed:
-        yield changed
-
-
-@asynccontextmanager
-async def adapted_to_restore_tool(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
-    """Yield the restore in a form that this etcd release's restore tool can carry out.
-
-    If the tool cannot raise the revision, it gets a temporary copy of the snapshot in which that is
-    done.
-    """
-    if not restore.bump or not context.wanted.version or can_bump(context.wanted.version):
-        yield restore
-        return
-    write = partial(write_raised, revision=restore.first_revision)
-    async with rewritten(restore, "raised.snapshot", write, context) as raised:
-        yield replace(raised, bump=0)
-
-
-@asynccontextmanager
-async def rewritten(
-    restore: Restore, name: str, write: Callable[[Path, Path], None], context: StepContext
-) -> AsyncIterator[Restore]:
-    """Yield the restore with a temporary snapshot, which `write` makes from its own."""
-    copy = (recovery_folder(context.state) / name).absolute()
+    copy = (recovery_folder(context.state) / "with-auth.snapshot").absolute()
     try:
         with writing(copy):
-            await asyncio.to_thread(write, Path(restore.source.path), copy)
-        source = replace(
-            restore.source, path=str(copy), size=copy.stat().st_size, sha256="", has_checksum=True
-        )
-        yield replace(restore, source=source)
+            await asyncio.to_thread(write_with_auth, Path(restore.source.path), copy, restore.auth)
+        size = copy.stat().st_size
+        yield replace(restore.source, path=str(copy), size=size, sha256="", has_checksum=True)
     finally:
         copy.unlink(missing_ok=True)
 

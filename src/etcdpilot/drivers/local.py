@@ -34,9 +34,6 @@ if TYPE_CHECKING:
 
 
 class LocalDriver(HostDriver):
-    def binaries(self) -> str:
-        return self.member.paths.bin
-
     def may_run(self, directory: str) -> bool:
         return True
 

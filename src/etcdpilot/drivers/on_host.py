@@ -3,7 +3,8 @@
 import posixpath
 import re
 from abc import abstractmethod
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from copy import replace
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,7 +14,7 @@ from etcdpilot.drivers.host_facts import host_observation, question_for
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.data_directory.v2_store import MISSING, NONE, verdict
-from etcdpilot.hosts.interface import Host, HostQuery, Restoration
+from etcdpilot.hosts.interface import Host, HostQuery
 from etcdpilot.hosts.scripts.uninstall import Installation
 from etcdpilot.hosts.setup.probe_listener import Trial
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -26,6 +27,7 @@ from etcdpilot.rendering.process_options import running_options
 from etcdpilot.rendering.schedule import timer_unit
 
 if TYPE_CHECKING:
+    from etcdpilot.hosts.data_directory.own_data import OwnData
     from etcdpilot.model.state.staged_data import NewMemberData
 
 # In an env file, a unit or a script: ETCD_INITIAL_CLUSTER_TOKEN="…", --initial-cluster-token=…
@@ -41,10 +43,6 @@ class HostDriver(Driver):
 
     async def host(self) -> Host:
         return await self.hosts.host(self.name)
-
-    @abstractmethod
-    def binaries(self) -> str:
-        """The directory with the wanted release."""
 
     @abstractmethod
     def may_run(self, directory: str) -> bool:
@@ -140,20 +138,20 @@ class HostDriver(Driver):
         wal = await host.move_aside(paths.wal, suffix)
         return kept or wal
 
+    @asynccontextmanager
+    async def _own_data(self) -> AsyncIterator[OwnData]:
+        from etcdpilot.hosts.data_directory.own_data import OwnData
+
+        async with self.at_data(changes=True) as run:
+            yield OwnData(run, self.member.paths.data, self.member_location().user)
+
     async def stage(self, new: NewMemberData) -> None:
-        restoration = Restoration(
-            data=self.member.paths.data,
-            programs=self.binaries(),
-            flags=new.flags,
-            snapshot=new.source.path,
-            size=new.source.size,
-            mark=new.mark,
-            user=self.member.service.user,
-        )
-        await (await self.host()).prepare_data(restoration)
+        async with self._own_data() as data:
+            await data.stage(new)
 
     async def clear(self) -> None:
-        await (await self.host()).discard_prepared(self.member.paths.data)
+        async with self._own_data() as data:
+            await data.clear()
 
     async def swap(self, mark: str) -> str:
         from etcdpilot.hosts.data_directory import separate_wal
@@ -161,7 +159,8 @@ class HostDriver(Driver):
         paths, user = self.member.paths, self.member.service.user
         if paths.wal:
             await self._for_wal(separate_wal.STAGE, paths.data, paths.wal, user)
-        await (await self.host()).place_data(paths.data, mark, user=user)
+        async with self._own_data() as data:
+            await data.swap(mark)
         if paths.wal:
             await self._for_wal(separate_wal.PLACE, paths.wal)
         return ""

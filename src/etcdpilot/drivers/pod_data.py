@@ -26,7 +26,7 @@ from etcdpilot.drivers.pod_claims import (
     Claims,
 )
 from etcdpilot.drivers.pod_namespace import InNamespace
-from etcdpilot.drivers.pod_upload import restore_in_pod
+from etcdpilot.drivers.pod_upload import for_etcds_tool, restore_in_pod
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
@@ -101,10 +101,10 @@ class PodData(InNamespace, Driver):
             return
         name, taken = self.helpers.new_name("load"), await self._nodes_of_others(new.mark)
         parts = helper_pods.filling(self.wanted, self.member, claim.name, claim.directory, taken)
-        async with self.helpers.running(name, parts) as pod:
+        async with for_etcds_tool(new) as given, self.helpers.running(name, parts) as pod:
             await self.claims.note(claim, {NODE_ANNOTATION: pod["spec"]["nodeName"]}, claim.state)
-            snapshot, data = Path(new.source.path), self.member.paths.data
-            await restore_in_pod(self.helpers, name, snapshot, (f"--data-dir={data}", *new.flags))
+            flags = (f"--data-dir={self.member.paths.data}", *given.flags)
+            await restore_in_pod(self.helpers, name, Path(given.source.path), flags)
         await self._require_lock()
         await self.claims.note_ready(await self.claims.note_owner(claim, *new.identity))
 

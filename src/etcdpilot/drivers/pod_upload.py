@@ -7,11 +7,14 @@ is outdated, so that etcd never opens the file.
 """
 
 import asyncio
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from copy import replace
 from pathlib import Path
 
 from etcdpilot.drivers.helper_pods import HelperPods
-from etcdpilot.hosts.data_directory.data_restore import PREPARE_SECONDS
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.kube.errors import KubeUnreachable
 from etcdpilot.kube.interface import PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
@@ -19,14 +22,32 @@ from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.spec.pods import BINARIES, PEER_PORT
+from etcdpilot.model.state.restore_record import can_bump
+from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.rendering.helper_pods import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
 
 RECEIVED = f"{SCRATCH}/etcd/member/snap/{1:016x}.snap.db"
 PIECE = 1 << 18
 LISTEN_SECONDS, STALLED_SECONDS, SAVING_SECONDS = 120.0, 60.0, 600.0
+PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
 MSG_SNAP = 7
 ATTEMPTS = 5
 OWN_ID = member_id((RECEIVER_URL,), RECEIVER_TOKEN)
+
+
+@asynccontextmanager
+async def for_etcds_tool(new: NewMemberData) -> AsyncIterator[NewMemberData]:
+    """If the tool of its release cannot raise the revision, yield a copy in which that is done."""
+    if not new.bump or can_bump(new.release):
+        yield new
+        return
+    from etcdpilot.libs.snapshot.continuation import write_raised  # `status` does not need it
+
+    with scratch_folder() as folder:
+        revision = new.source.revision_after(new.bump)
+        with writing(raised := folder / "raised.db"):
+            await asyncio.to_thread(write_raised, Path(new.source.path), raised, revision)
+        yield replace(new, source=replace(new.source, path=str(raised), has_checksum=True), bump=0)
 
 
 async def restore_in_pod(

@@ -23,9 +23,6 @@ SIZE = 'du -sb -- "$1" 2>/dev/null | cut -f 1'
 
 
 class SystemdDriver(HostDriver):
-    def binaries(self) -> str:
-        return f"{self.member.paths.library}/etcd-{self.wanted.version}"
-
     def may_run(self, directory: str) -> bool:
         """Only what root has installed, because it runs as root."""
         return self.member.paths.is_in_library(directory)

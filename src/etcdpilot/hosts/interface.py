@@ -65,22 +65,6 @@ class Binaries(Struct, frozen=True):
     bin: str
 
 
-class Restoration(Struct, frozen=True):
-    """How to restore the data of one member from a snapshot, next to its data directory `data`."""
-
-    data: str
-    programs: str  # the directory that contains etcdutl, or etcdctl in old releases
-    flags: tuple[str, ...]  # of `snapshot restore`
-    snapshot: str  # path on this machine
-    size: int
-    mark: str  # identifies this restore
-    user: str
-
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        return (self.data, self.mark, str(self.size), self.programs, self.user, *self.flags)
-
-
 class Host(Protocol):
     """The host of one member."""
 
@@ -135,17 +119,6 @@ class Host(Protocol):
     async def copy_data(self, path: str, into: Path, *, only_last_wal: bool = False) -> None:
         """Copy the log and the database from the data directory `path` to a folder of this
         machine."""
-
-    async def prepare_data(self, restoration: Restoration) -> None:
-        """Restore a snapshot next to the data directory, unless this restore has already done
-        so."""
-
-    async def discard_prepared(self, path: str) -> None:
-        """Delete the data that was prepared for this data directory, if there is any."""
-
-    async def place_data(self, path: str, mark: str, *, user: str) -> None:
-        """Rename the prepared data to the data directory. HostFailed if that contains other
-        data."""
 
     async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         """Take the lock, with `take_over` also from an owner that has stopped renewing it. From now

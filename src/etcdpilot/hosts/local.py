@@ -24,7 +24,7 @@ from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in, existing_part
 from etcdpilot.hosts.data_directory.data import look_at_data
-from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Restoration
+from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
@@ -210,26 +210,6 @@ class LocalHost:
 
         with self._blamed(f"The data of {self.name} could not be copied"), writing(into):
             await asyncio.to_thread(copy_here, Path(path), into, only_last_wal=only_last_wal)
-
-    async def prepare_data(self, restoration: Restoration) -> None:
-        from etcdpilot.hosts.data_directory.data_restore import prepare_here
-
-        with self._blamed(f"The data of {self.name} could not be restored"):
-            await prepare_here(restoration)
-
-    async def discard_prepared(self, path: str) -> None:
-        from etcdpilot.hosts.data_directory.data_restore import discard_here
-
-        with self._blamed(f"The unpacked snapshot of {self.name} could not be deleted"):
-            discard_here(Path(path))
-
-    async def place_data(self, path: str, mark: str, *, user: str) -> None:
-        from etcdpilot.hosts.data_directory.data_restore import place_here
-
-        with self._blamed(
-            f"The restored data of {self.name} could not be moved to its data directory"
-        ):
-            place_here(Path(path), mark)
 
     async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         """The lock is on a file, so the kernel releases it when this process ends."""

@@ -13,8 +13,8 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.connection.login import SshLogin
 from etcdpilot.hosts.connection.shell import Shell
 from etcdpilot.hosts.connection.tunnels import Forwarding
-from etcdpilot.hosts.data_directory import data_download, data_move, data_restore
-from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
+from etcdpilot.hosts.data_directory import data_download, data_move
+from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
 from etcdpilot.hosts.scripts import snapshots, uninstall, write
 from etcdpilot.hosts.scripts.inventory import IS_ETCD, KILL_LEADERLESS, KILL_SUSPENDED, POD_PROCESS
@@ -315,26 +315,6 @@ class SshHost:
                 unpacking.end()
         except OSError as error:
             raise self._failed("its data could not be copied", f"{error}.") from error
-
-    async def prepare_data(self, restoration: Restoration) -> None:
-        await self.shell.run(
-            "restoring the snapshot",
-            data_restore.PREPARE,
-            *restoration.arguments,
-            stdin=reported(
-                install.pieces(Path(restoration.snapshot)),
-                DownloadProgress(f"snapshot to {self.name}", 0, restoration.size),
-            ),
-            patience=data_restore.PREPARE_SECONDS,
-        )
-
-    async def discard_prepared(self, path: str) -> None:
-        await self.shell.run("deleting the unpacked snapshot", data_restore.DISCARD, path)
-
-    async def place_data(self, path: str, mark: str, *, user: str) -> None:
-        await self.shell.run(
-            "moving the restored data to its data directory", data_restore.PLACE, path, mark, user
-        )
 
     async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         self.shell.lock = lock

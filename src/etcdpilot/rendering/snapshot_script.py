@@ -5,7 +5,7 @@ deleted, and no run takes space from the last tenth of the disk.
 """
 
 # It needs sh, coreutils, sed, flock and etcdctl. Values are arguments of the script, so a shell
-# never interprets them. The room for a restore is that of `Filling.UPLOAD`.
+# never interprets them. It leaves room for a restore by hand, that of `Filling.UPLOAD`.
 SCRIPT = r"""#!/bin/sh
 # Written by etcdpilot. Saves a snapshot of this member, and checks it with the SHA-256 that etcd writes at its end:
 # backup.sh DIRECTORY KEEP NAME ETCDCTL OPTION...

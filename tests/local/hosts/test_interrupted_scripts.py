@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.hosts.data_directory import own_data
 from etcdpilot.hosts.data_directory.data import look_at_data
-from etcdpilot.hosts.data_directory.data_restore import PREPARE
 from etcdpilot.hosts.lock import NO_CHECK
 from etcdpilot.hosts.scripts import uninstall, write
 from etcdpilot.hosts.scripts.uninstall import FREE, Installation
@@ -137,15 +137,14 @@ def test_programs_are_replaced_although_a_power_cut_has_left_older_ones(
 def test_a_restore_that_loses_its_connection_leaves_no_part_of_the_snapshot(
     tmp_path: Path,
 ) -> None:
-    (tmp_path / "etcdutl").touch(mode=0o755)
-    arguments = (f"{tmp_path}/data", "mark", "9", str(tmp_path), "root")
-    words = ["sh", "-c", NO_CHECK + PREPARE, "sh", *arguments]
+    arguments = (f"{tmp_path}/data", "", "root", "", "", "db", "9", "mark")
+    words = ["sh", "-c", NO_CHECK + own_data.OWN_PLACES + own_data.RECEIVE, "sh", *arguments]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as restoring:
         assert restoring.stdin is not None and restoring.stderr is not None
         restoring.stderr.close()
         restoring.stdin.write(b"part")
         restoring.stdin.close()
-    assert [path.name for path in tmp_path.iterdir()] == ["etcdutl"]
+    assert restoring.returncode and not list(tmp_path.iterdir())
 
 
 def test_a_repeated_renaming_of_data_says_where_the_data_is(tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,7 @@ import pytest
 from etcdpilot.hosts.consumer_host import WRITE as WRITE_FOR_PROGRAM
 from etcdpilot.hosts.consumer_host import ConsumerHost, ThisMachine
 from etcdpilot.hosts.data_directory.data_move import MOVE_DATA
-from etcdpilot.hosts.data_directory.data_restore import PLACE, PREPARE
+from etcdpilot.hosts.data_directory.own_data import MAKE_READY, MOVE_IN, OWN_PLACES, RECEIVE
 from etcdpilot.hosts.lock import NO_CHECK
 from etcdpilot.hosts.scripts.snapshots import ABSENT, FETCH
 from etcdpilot.hosts.scripts.write import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
@@ -31,32 +32,29 @@ from tests.local.another_user import NOBODY, as_root, give_to_nobody
 def test_a_restore_on_a_host_follows_no_link_that_the_user_of_etcd_has_made(tmp_path: Path) -> None:
     """The data is first restored into a directory in which this user may be able to create links,
     for example if the data directory is a mount point."""
-    programs, theirs, victim = (tmp_path / name for name in ("programs", "theirs", "victim"))
-    for directory in (programs, theirs, victim / "ready"):
+    theirs, victim = tmp_path / "theirs", tmp_path / "victim"
+    for directory in (theirs, victim / "ready"):
         directory.mkdir(parents=True)
-    # The arguments of etcdutl are: snapshot restore FILE --data-dir=DIRECTORY
-    (programs / "etcdutl").write_text(
-        '#!/bin/sh\nmkdir -p "${4#*=}/member"; echo restored >"${4#*=}/member/db"\n'
-    )
-    (programs / "etcdutl").chmod(0o755)
     (victim / "ready" / "kept").touch()
     give_to_nobody(theirs)
     data, link = theirs / "data", theirs / "data.restoring"
     link.symlink_to(victim)
 
-    def run(script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-        words = ["sh", "-c", NO_CHECK + script, "sh", str(data), "mark", *arguments]
-        return subprocess.run(words, input="data", capture_output=True, text=True, check=False)
+    def run(script: str, *arguments: str, sent: str = "") -> subprocess.CompletedProcess[str]:
+        places = (str(data), "", "nobody", "", "")
+        words = ["sh", "-c", NO_CHECK + OWN_PLACES + script, "sh", *places, *arguments]
+        return subprocess.run(words, input=sent, capture_output=True, text=True, check=False)
 
-    prepare = ("4", str(programs), "nobody")
-    assert "not a directory that belongs to root" in run(PREPARE, *prepare).stderr
-    assert (victim / "ready" / "kept").exists() and [path.name for path in victim.iterdir()] == [
-        "ready"
-    ]
+    receive = partial(run, RECEIVE, "db", "4", "mark", sent="data")
+    seal = partial(run, MAKE_READY, "4", "aside", "5", "mark", "4", "a.wal", "1", sent="markw")
+    for script in (receive, seal):
+        assert "not a directory that belongs to root" in script().stderr
+    assert [str(path.relative_to(victim)) for path in victim.rglob("*")] == ["ready", "ready/kept"]
     link.unlink()
-    assert run(PREPARE, *prepare).stderr == "" and run(PLACE, "nobody").stderr == ""
-    assert (data / "member" / "db").read_text() == "restored\n"
-    assert (data / "member" / "db").stat().st_uid == NOBODY and not link.exists()
+    assert [each.returncode for each in (receive(), seal(), run(MOVE_IN, "mark"))] == [0, 0, 0]
+    assert (data / "member/snap/db").read_text() == "data"
+    assert {each.stat().st_uid for each in (data, *data.rglob("*"))} == {NOBODY}
+    assert not link.exists()
 
 
 @as_root

@@ -14,7 +14,6 @@ import pytest
 
 from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.hosts.data_directory.data_restore import PREPARE
 from etcdpilot.hosts.data_directory.v2_store import CHECK_AS_ROOT
 from etcdpilot.hosts.lock import NO_CHECK
 from etcdpilot.hosts.processes import processes_of
@@ -108,11 +107,6 @@ def test_programs_are_installed_and_used_where_etcds_user_could_replace_their_di
     finish = (folder, theirs / "bin", "the manifest", "3.5.30", "etcd")
     assert (
         "not a directory that belongs to root" in run(FINISH, *finish) and not run_by_root.exists()
-    )
-    prepare = (tmp_path / "data", "mark", "0", new, "nobody")
-    assert (
-        "not a directory that belongs to root" in run(PREPARE, *prepare)
-        and not run_by_root.exists()
     )
     new.rename(evil)
     (theirs / "away").rename(new)

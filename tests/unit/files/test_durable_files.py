@@ -46,7 +46,6 @@ KNOWN_CALLS = {
     "files/secret_files.py": 1,
     "hosts/connection/host_keys.py": 1,
     "hosts/local.py": 1,
-    "hosts/data_directory/data_restore.py": 1,
     "libs/durable_files.py": 2,
     "libs/snapshot/writer.py": 1,
     "state/restores.py": 3,

@@ -13,6 +13,7 @@ from etcdpilot.hosts.connection.connection_errors import unreachable
 from etcdpilot.hosts.connection.shell import lock_lost_on
 from etcdpilot.hosts.data_directory import data_files, v2_store
 from etcdpilot.hosts.data_directory.data_start import DATA_START
+from etcdpilot.hosts.data_directory.own_data import OWN_PLACES
 from etcdpilot.hosts.foreign.remote_machine import SEND
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
@@ -35,7 +36,7 @@ from etcdpilot.observing.certificates.key_modes import KEY_MODES
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from etcdpilot.observing.probes.port_access import SOCKETS
-from lab.generators.simulate.world import disk, raft
+from lab.generators.simulate.world import disk, own_data, raft
 from lab.generators.simulate.world.database import with_other_auth
 from lab.generators.simulate.world.foreign import shell as foreign_shell
 from lab.generators.simulate.world.machine import (
@@ -108,6 +109,8 @@ class MemoryHost:
 
     async def run(self, doing, script, *arguments, stdin=(), **_):
         self.probe(script)
+        if script.startswith(OWN_PLACES):
+            return await own_data.answer(self, doing, script, arguments, stdin)
         if self.machine.is_foreign:
             answer = await foreign_shell.answer(self, doing, script, arguments, b"".join(stdin))
             if answer is not None:
@@ -395,30 +398,6 @@ class MemoryHost:
             raise self.failed(f"{path}/member is missing")
         write_directory(self.world, data, into)
         note_copy(data)
-
-    async def prepare_data(self, restoration):
-        async with self.changing("restoring a snapshot") as machine:
-            if machine.prepared.get(restoration.data, ("",))[0] == restoration.mark:
-                return
-            if restoration.programs not in machine.releases:
-                raise self.failed(f"there is neither etcdutl nor etcdctl in {restoration.programs}")
-            snapshot = Path(restoration.snapshot).read_bytes()
-            data = restored_data(self.world, snapshot, restoration.flags)
-            machine.prepared[restoration.data] = restoration.mark, data
-
-    async def discard_prepared(self, path):
-        async with self.changing("deleting the unpacked snapshot") as machine:
-            machine.prepared.pop(path, None)
-
-    async def place_data(self, path, mark, *, user):
-        async with self.changing("placing restored data") as machine:
-            if path not in machine.prepared and machine.data.get(path):
-                return
-            if machine.prepared.get(path, ("",))[0] != mark:
-                raise self.failed(f"the restored data next to {path} is missing")
-            if machine.data.get(path):
-                raise self.failed(f"{path} still contains other data")
-            machine.data[path] = machine.prepared.pop(path)[1]
 
     # ---- the lock ----
 

@@ -179,7 +179,7 @@ class Machine:
     releases: dict[str, str] = field(default_factory=dict)  # by the directory of the binaries
     links: dict[str, str] = field(default_factory=dict)  # from a `bin` to such a directory
     data: dict[str, Data | None] = field(default_factory=dict)  # None: an empty directory
-    prepared: dict[str, tuple[str, Data]] = field(default_factory=dict)  # with its mark
+    prepared: dict[str, tuple[str, Data | bytes]] = field(default_factory=dict)  # with its mark
     staged: dict[str, dict[str, bytes]] = field(default_factory=dict)  # files of a repair in place
     blocked: set[str] = field(default_factory=set)  # the data directories that it has blocked
     services: dict[str, Service] = field(default_factory=dict)

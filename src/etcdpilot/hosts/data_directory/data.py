@@ -6,6 +6,7 @@ WAL files are named `<sequence>-<index of their first entry>.wal` and snapshots
 
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from etcdpilot.libs.wal.head import HEAD, is_blank, owner
@@ -30,18 +31,12 @@ def look_at_data(path: Path) -> DataObservation:
     return data_seen([*wal, *snapshots], entries, head_of_log(path, wal), mark_beside(path))
 
 
-def beside(data: Path) -> Path:
-    if data.is_symlink():
-        return data / "member.restoring"
-    return data.with_name(f"{data.name}.restoring")
-
-
 def mark_beside(path: Path) -> str:
     """The mark of restored data that is not in its place yet; empty without any."""
-    try:
-        return (beside(path) / "ready" / "mark").read_text()
-    except OSError:
-        return ""
+    for folder in (path.with_name(f"{path.name}.restoring"), path / "member.restoring"):
+        with suppress(OSError):
+            return (folder / "ready" / "mark").read_text()
+    return ""
 
 
 def head_of_log(path: Path, names: list[str]) -> bytes:

@@ -83,10 +83,11 @@ stamps "$snap"/* "$wal"/*.wal
 CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
 # $1 the name of a file, $2 the size of its next piece.
 APPEND = r"""
-make_data && mkdir -p -- "$new" && enter
-size=$(stat -c %s -- "$1" 2>/dev/null || echo 0)
+make_data && mkdir -p -- "$new" && enter || exit 1
+: >>"$1"
+size=$(($(wc -c <"$1") + $2))
 head -c "$2" >>"$1"
-[ "$(stat -c %s -- "$1")" = $((size + $2)) ]
+[ "$(wc -c <"$1")" -eq "$size" ] || { echo "$1 was not received completely" >&2; exit 1; }
 """
 # $1 the directory with the database of a kept copy, $2 that with its WAL.
 COPY_KEPT = r"""
@@ -99,7 +100,7 @@ SEAL = r"""
 enter
 stamp=$1 at=0
 head -c "$2" >bundle
-[ "$(stat -c %s bundle)" = "$2" ]
+[ "$(wc -c <bundle)" -eq "$2" ]
 shift 2
 while [ $# != 0 ]; do
     dd if=bundle of="$1" bs=1 skip=$at count="$2"
@@ -107,7 +108,9 @@ while [ $# != 0 ]; do
     shift 2
 done
 printf %s "$stamp" >bundle
-sync -f . && mv bundle stamp && sync -f .
+sync -- ./* . ..
+mv bundle stamp
+sync -- .
 """
 BLOCK_STARTS = r"""
 enter
@@ -208,6 +211,15 @@ def new_stamp() -> str:
 def parse_data_file(line: str) -> ListedFile:
     size, _, path = line.split(" ", 2)
     return ListedFile(path, int(size), 0, "", stat.S_IFREG, 0.0)
+
+
+def bundled(small_files: Mapping[str, bytes]) -> tuple[list[str], bytes]:
+    """Return the arguments of SEAL after the stamp, and its input."""
+    bundle = b"".join(small_files.values())
+    sizes = [str(len(bundle))]
+    for name, content in small_files.items():
+        sizes += (name, str(len(content)))
+    return sizes, bundle
 
 
 class MemberData(Struct, frozen=True):
@@ -313,10 +325,7 @@ class MemberData(Struct, frozen=True):
 
     async def seal(self, small_files: Mapping[str, bytes], stamp: str) -> None:
         """Add the small files to those that wait beside the data, and mark all as complete."""
-        bundle = b"".join(small_files.values())
-        sizes = [str(len(bundle))]
-        for name, content in small_files.items():
-            sizes += (name, str(len(content)))
+        sizes, bundle = bundled(small_files)
         await self.run("writing to", SEAL, stamp, *sizes, stdin=bundle)
 
     async def send(self, name: str, content: BinaryIO) -> None:

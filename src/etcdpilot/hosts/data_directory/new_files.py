@@ -1,18 +1,34 @@
-"""Makes the files that a member of a new cluster gets, on this machine."""
+"""Makes the files that a member of a new cluster gets, on this machine.
+
+We write them ourselves, because many hosts and images have no etcdutl. A release that is newer than
+those we know may need other files, so its own etcdutl writes them.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.hosts.data_directory.data_download import KEPT
+from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.libs.salvage.new_member import founders_of, member_database, raft_files
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.patches import PatchedFile
 from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.etcd.releases import NEWEST_KNOWN
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Source
 from etcdpilot.model.state.staged_data import NewMemberData
+from etcdpilot.releases.binaries import provide_now
+from etcdpilot.releases.local_binaries import HERE, on_path
+
+# The arguments are its command line. Variables such as ETCDCTL_ENDPOINTS would act as options.
+RUN_TOOL = 'exec env -i PATH="$PATH" "$@"'
 
 
 @dataclass(frozen=True)
@@ -25,7 +41,11 @@ class NewFiles:
 async def new_files(new: NewMemberData) -> AsyncIterator[NewFiles]:
     """Yield the files. Raise Refused if the snapshot turns out to have changed."""
     try:
-        yield await asyncio.to_thread(own_files, new)
+        if new.release is None or new.release.line <= NEWEST_KNOWN.line:
+            yield await asyncio.to_thread(own_files, new)
+        else:
+            with scratch_folder() as folder:
+                yield await files_of_etcdutl(new, new.release, folder / "data")
     except (Corrupt, FileNotFoundError) as error:
         raise Refused(
             f"{new.source.name} has changed since it was verified.",
@@ -44,6 +64,43 @@ def own_files(new: NewMemberData) -> NewFiles:
     database = member_database(snapshot, founders, raised, compacted, new.source.sha256)
     own = next(each for each in founders if each.name == new.name)
     return NewFiles(database, raft_files(own, founders) | notes(new, first))
+
+
+async def files_of_etcdutl(new: NewMemberData, release: Version, data: Path) -> NewFiles:
+    """Let the etcdutl of this release write a data directory here, and return its files."""
+    tool = await asyncio.to_thread(etcdutl_of, release, new.programs)
+    words = (str(tool), "snapshot", "restore", new.source.path, f"--data-dir={data}", *new.flags)
+    await LocalMachine().run("restoring the snapshot", RUN_TOOL, *words, seconds=COPY_SECONDS)
+    small, database = {}, data / "member/snap/db"
+    for path in data.rglob("*"):
+        if path.is_dir() or path == database or path.suffix == ".tmp":
+            continue
+        if not KEPT.fullmatch(str(path.relative_to(data))):
+            why = f"Its etcdutl writes {path.relative_to(data)}, which no earlier release has."
+            raise unknown_release(release, why, "Upgrade etcdpilot.")
+        # The scripts allocate the WAL again.
+        content = path.read_bytes()
+        small[path.name] = content.rstrip(b"\0") if path.suffix == ".wal" else content
+    whole = PatchedFile(database, database.stat().st_size)
+    return NewFiles(whole, small | notes(new, revisions_of(new)[1]))
+
+
+def etcdutl_of(release: Version, programs: Source) -> Path:
+    """Find it where the cluster's programs come from. If they are for other machines, on $PATH."""
+    directories = [each.directory for each in on_path() if each.version == release]
+    with suppress(SpecError):
+        directories.insert(0, provide_now(programs, release, HERE))
+    for directory in directories:
+        if (directory / "etcdutl").exists():
+            return directory / "etcdutl"
+    why = "So the etcdutl of that release must write the data, but this machine has none."
+    remedy = f"Put etcd and etcdutl {release} into a directory of $PATH, or upgrade etcdpilot."
+    raise unknown_release(release, why, remedy)
+
+
+def unknown_release(release: Version, why: str, remedy: str) -> Refused:
+    what = f"etcdpilot does not know the files of etcd {release}."
+    return Refused(what, why=why, remedy=remedy, code="REF-013")
 
 
 def revisions_of(new: NewMemberData) -> tuple[int, int]:

@@ -107,7 +107,7 @@ class LocalMachine:
         doing: str,
         script: str,
         *arguments: str,
-        stdin: bytes = b"",
+        stdin: bytes | Iterable[bytes] = b"",
         seconds: float = SCRIPT_SECONDS,
     ) -> bytes:
         import asyncio
@@ -125,12 +125,20 @@ class LocalMachine:
         return output
 
 
-def run_within(seconds: float, words: tuple[str, ...], stdin: bytes) -> tuple[int, bytes, bytes]:
+def run_within(
+    seconds: float, words: tuple[str, ...], stdin: bytes | Iterable[bytes]
+) -> tuple[int, bytes, bytes]:
     """Run a program, and return its exit code, stdout and stderr.
 
     A late one gets SIGTERM before SIGKILL, because its trap may have to resume a suspended etcd.
+    With a stream as its input, it must print little, and the time counts from the end of that.
     """
     with Popen(words, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=child_environment()) as process:
+        if not isinstance(stdin, bytes):
+            assert process.stdin is not None
+            with suppress(BrokenPipeError):  # its exit code says why it has ended
+                process.stdin.writelines(stdin)
+            stdin = b""
         try:
             output, errors = process.communicate(stdin, seconds)
         except TimeoutExpired:

@@ -119,6 +119,21 @@ stays() {
 }
 """
 
+# $1 a data directory. Prints where its restored data waits.
+BESIDE = (
+    GO_TO
+    + STAYS
+    + r"""
+beside() {
+    if [ ! -e "$1.restoring/ready" ] && stays "$1"; then # an earlier release may have begun
+        printf %s "$1/member.restoring"
+    else
+        printf %s "$1.restoring"
+    fi
+}
+"""
+)
+
 # Also changes the owner if a previous run was interrupted before that, or if it is an empty disk.
 MAKE_DATA_DIRECTORY = (
     GO_TO

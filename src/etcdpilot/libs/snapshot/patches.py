@@ -7,6 +7,7 @@ pages lead to them. So the result can be sent while the old file is read, and ne
 import hashlib
 import struct
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
@@ -37,14 +38,14 @@ class PatchedFile:
     def pieces(self) -> Iterator[bytes]:
         """Yield its content. If `base` has changed, raise Corrupt before the last piece."""
         digest = hashlib.sha256()
-        with self.base.open("rb") as file:
+        with self.base.open("rb") as file, ThreadPoolExecutor(1) as thread:
             digest.update(file.read(len(self.head)))
             waiting = self.head
             while piece := file.read(min(PIECE, self.kept - file.tell())):
+                hashing = thread.submit(digest.update, piece if self.sha256 else b"")
                 yield waiting
                 waiting = piece
-                if self.sha256:
-                    digest.update(piece)
+                hashing.result()
             is_whole = file.tell() == self.kept
             while piece := file.read(PIECE):
                 digest.update(piece)

@@ -19,8 +19,8 @@ MARGIN = 8 << 20  # raft snapshots, directories, and the first writes
 class Filling(Enum):
     """Says how a member gets its new data."""
 
-    UPLOAD = auto()  # a snapshot is sent, and unpacked while the member runs
-    UNPACK = auto()  # likewise, but the snapshot is read where it is
+    UPLOAD = auto()  # a snapshot is sent, and another program unpacks a copy of it
+    UNPACK = auto()  # the new data is written beside the old while the member runs
     ACTIVATE = auto()  # it is unpacked already
     SWAP = auto()  # its files are exchanged, and its directories stay
     JOIN = auto()  # it starts empty, and the leader sends its database or its log

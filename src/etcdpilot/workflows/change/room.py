@@ -162,11 +162,10 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
     Members whose data is unpacked already are checked only while the old cluster has a quorum, so
     that a restore which has stopped it can finish.
     """
-    unpacking = Filling.UPLOAD if context.wanted.abilities.uses_ssh else Filling.UNPACK
     fillings: dict[str, Filling] = {}
     for step in (each.step for each in plan.steps):
         if isinstance(step, PrepareData):
-            fillings |= dict.fromkeys(step.members, unpacking)
+            fillings |= dict.fromkeys(step.members, Filling.UNPACK)
         elif isinstance(step, SwitchToRestoredCluster) and plan.start.quorum.holds:
             fillings = dict.fromkeys(step.members, Filling.ACTIVATE) | fillings
     if plan.refusals:

@@ -6,6 +6,13 @@ from lab.generators.simulate.world.foreign.files import data_files, stamps
 from lab.generators.simulate.world.foreign.written_data import data_from
 
 
+def unbundled(bundle, names_and_sizes):
+    files = {}
+    for name, size in zip(names_and_sizes[::2], names_and_sizes[1::2], strict=True):
+        files[name], bundle = bundle[: int(size)], bundle[int(size) :]
+    return files
+
+
 class DataDirectory:
     """`staged` has the files in its directory `member.repair`, or is None without that."""
 
@@ -63,10 +70,7 @@ class DataDirectory:
         staged[name] = staged.get(name, b"") + self.stdin
 
     def seal(self, stamp, _size, *names_and_sizes):
-        staged, bundle = self.enter(), self.stdin
-        for name, size in zip(names_and_sizes[::2], names_and_sizes[1::2], strict=True):
-            staged[name], bundle = bundle[: int(size)], bundle[int(size) :]
-        staged["stamp"] = stamp.encode()
+        self.enter().update(unbundled(self.stdin, names_and_sizes), stamp=stamp.encode())
 
     def block(self):
         if "moved" not in self.enter():
