@@ -106,7 +106,7 @@ def test_one_host_leads_to_the_others_and_v2_keys_can_be_written_back(site):
     site.assert_whole(adopted=False)
 
 
-@pytest.mark.parametrize("moment", ["after:2", "after:6", "after:7+0.1", "after:10"])
+@pytest.mark.parametrize("moment", ["after:4", "after:6", "after:8", "after:9+0.1", "after:12"])
 def test_a_killed_rebuild_is_finished_also_after_a_reboot(site, moment):
     lose_data(site, *site.hosts[1:])
     killed = site.run_and_kill(moment, "repair", "--yes", "--rebuild", *selecting(site.hosts))

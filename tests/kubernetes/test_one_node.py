@@ -167,7 +167,7 @@ def test_a_node_that_has_booted_with_a_damaged_database_is_restored(
     node.kill("kube-apiserver")
     node.run("systemctl restart kubelet")
 
-    repair(cluster, tmp_path, [node], "--backup", "etcd.db", "--rebuild", killed_at="after:10")
+    repair(cluster, tmp_path, [node], "--backup", "etcd.db", "--rebuild", killed_at="after:12")
 
     assert "before-damage" in config_maps(node)
     wait_until_well(cluster, node)

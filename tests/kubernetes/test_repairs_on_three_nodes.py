@@ -131,7 +131,7 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
     asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, env=home, timeout=PATIENCE)
     lost = ("--lost", "h2", "--lost", "h3")
     assert "gone for good?" in asked.stderr and " ".join(lost) in asked.stderr
-    site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:8")
+    site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:10")
 
     assert "last" in config_maps(node)
     for line in (x for x in said.splitlines() if "delete node" in x):

@@ -24,7 +24,7 @@ MOMENTS = {
     # The units are replaced and the old data is renamed, but the new is not in place.
     "adoption": "after:13",
     # All members have their new files and are blocked, but none has swapped its data.
-    "rebuild": "after:6",
+    "rebuild": "after:8",
 }
 # Without the binaries and the preallocated parts of the WAL.
 PACK = (

@@ -341,10 +341,11 @@ def bring_back(user, machines):
 def is_past_the_last_look(user):
     """The only time at which a recovery may drop the writes of a host that returns: the restored
     data is in place, and it has recorded that the new members may have started. A rebuild in place
-    looks for the last time when it has written the new files."""
+    looks for the last time just before it blocks the first member."""
     if user.site.variant.is_over_ssh:
         machines = user.world.machines.values()
-        return any("stamp" in staged for each in machines for staged in each.staged.values())
+        has_swapped = any("moved" in staged for each in machines for staged in each.staged.values())
+        return has_swapped or any(each.blocked and each.staged for each in machines)
     return sharing.starting(StateFolder(user.site.state)) is not None
 
 

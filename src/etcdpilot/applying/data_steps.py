@@ -23,15 +23,15 @@ async def stage_all(places: Mapping[str, DataPlace], new: Mapping[str, NewMember
     await gather_all(*(place.stage(new[name]) for name, place in places.items()))
 
 
-async def block_then_swap(places: Mapping[str, DataPlace], mark: str) -> dict[str, str]:
-    """Block all starts, and only then swap the data. Return where the swaps have put old data.
-
-    The members are blocked in turn, so that after a failure the rest can still start as they were.
-    """
+async def block_in_turn(places: Mapping[str, DataPlace]) -> None:
+    """Block all starts, one after the other: after a failure, the rest can still start."""
     for place in places.values():
         await place.block()
-    kept = await gather_all(*(place.swap(mark) for place in places.values()))
-    return {name: path for name, path in zip(places, kept, strict=True) if path}
+
+
+async def swap_all(places: Mapping[str, DataPlace], mark: str) -> None:
+    """Put the staged data in place everywhere at once. All starts must be blocked."""
+    await gather_all(*(place.swap(mark) for place in places.values()))
 
 
 async def prepare_data(step: PrepareData, restore: Restore, context: StepContext) -> None:
@@ -76,7 +76,9 @@ async def with_auth_of_file(restore: Restore, context: StepContext) -> AsyncIter
 
 async def activate_data(step: ActivateRestoredData, restore: Restore, context: StepContext) -> None:
     """Give the members the prepared data. Their old data has been set aside."""
-    await block_then_swap(places_of(step.members, context), restore.mark)
+    places = places_of(step.members, context)
+    await block_in_turn(places)
+    await swap_all(places, restore.mark)
 
 
 def places_of(names: Iterable[str], context: StepContext) -> Mapping[str, DataPlace]:

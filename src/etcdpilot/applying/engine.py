@@ -1,7 +1,7 @@
 """Carries out a plan step by step, and checks the lock and the membership before each."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import suppress
 from typing import Protocol
 
@@ -49,7 +49,7 @@ async def carry_out(
     executor: Executor,
     require_going_on: Callable[[int, int], None] | None = None,
     show: ShowWaiting = lambda event: None,
-) -> AsyncIterator[events.Event]:
+) -> AsyncGenerator[events.Event]:
     """Carry out the steps one by one. Stops if one fails, or if the cluster is not as it expects.
     Then only later steps that undo an earlier one are carried out.
 

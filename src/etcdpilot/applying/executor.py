@@ -66,6 +66,7 @@ from etcdpilot.model.steps.release_steps import (
 )
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
+    BlockStarts,
     CancelRestore,
     KeepDeletedFiles,
     PrepareData,
@@ -322,6 +323,8 @@ class StepExecutor(StepContext):
                 return restore_steps.keep_deleted_files(step, self)
             case SwitchToRestoredCluster():
                 return restore_steps.switch_to_restored_cluster(step, self)
+            case BlockStarts():
+                return data_steps.block_in_turn(data_steps.places_of(step.members, self))
             case ActivateRestoredData():
                 return data_steps.activate_data(step, restore_steps.recorded_restore(self), self)
             case StartMembers():

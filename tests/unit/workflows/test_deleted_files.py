@@ -23,7 +23,7 @@ from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.rebuild import files
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Chooser
 from etcdpilot.workflows.repair.report import RepairReport

@@ -4,9 +4,10 @@ The directories and the scripts are real. A database is a text, and a member is 
 """
 
 import asyncio
+import shutil
 import subprocess
 from contextlib import suppress
-from itertools import count
+from itertools import count, groupby
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -23,11 +24,12 @@ from etcdpilot.model.reports.disk_fillers import PRUNE
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.restore_record import Programs
 from etcdpilot.model.state.written_cluster import WrittenCluster
-from etcdpilot.model.steps.volume_steps import VolumeAction
+from etcdpilot.model.steps.restore_steps import BlockStarts
+from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.rebuild import files
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, Chooser
 from etcdpilot.workflows.repair.volume_change import volumes_locked
@@ -116,7 +118,7 @@ class Site:
         self.calls.append("read b")
         snapshot = self.root / f"snapshot-{len(self.calls)}"
         snapshot.write_text(self.database("b").read_text())
-        new = NewCluster(snapshot, self.root / "db", 7, URLS)
+        new = NewCluster(snapshot, self.root / "db", 7, URLS, digest=snapshot.read_text())
         if self.called("read") == "b":
             await Disks(self.site().members, "", PRUNE).require_room_for(new)
         return Choice(Mock(usable=[], v2_keys={}), new, (), (), Programs())
@@ -170,7 +172,18 @@ async def test_each_member_founds_the_new_cluster_and_keeps_its_old_data(site):
     report = await site.repair()
 
     site.assert_serves("new at 7: old")
-    assert site.calls[:4] == ["read b", "stop c", "stop a", "stop b"]
+    order = [verb for verb, _ in groupby(call.split()[0] for call in site.calls)]
+    assert order == [
+        "read",
+        "cleaning",
+        "writing",
+        "stop",
+        "blocking",
+        "replacing",
+        "start",
+        "cleaning",
+    ]
+    assert site.called("stop").startswith("cab")
     assert len(site.calls) == 1 + CHANGES
     assert {x.name: x.peer_urls for x in site.founders if not x.is_learner} == URLS
     written = WrittenCluster(as_hex(cluster_id(each.id for each in site.founders)), 7)
@@ -217,10 +230,20 @@ async def test_a_write_before_the_stop_is_kept(site):
     site.assert_serves("new at 7: old and late")
 
 
+async def test_staged_files_that_a_start_script_has_deleted_are_staged_again(site):
+    def delete_once():
+        if site.calls[-1] == "stop c" and not site.called("stop").count("a"):
+            shutil.rmtree(site.root / "a/member.repair")
+
+    site.after_call = delete_once
+    await site.repair()
+    site.assert_serves("new at 7: old")
+
+
 async def test_files_that_are_too_new_for_a_stamp_are_read_again(site, monkeypatch):
     monkeypatch.setattr(file_stamps, "QUIET_SECONDS", 3600)
     await site.repair()
-    assert site.called("read") == "bb"
+    assert site.called("read") == "bb" and len(site.calls) == 2 + CHANGES  # it stages once
 
 
 async def test_old_and_new_data_can_never_start_together(site):
@@ -254,7 +277,7 @@ async def test_members_with_new_data_are_neither_stopped_nor_swapped_again(site)
 
 async def test_staged_files_alone_are_no_unfinished_rebuild(site):
     await site.kill_repair(6, "writing")
-    assert files.unfinished_stamp(await files.look(site.site().members)) == ""
+    assert unfinished_stamp(await files.look(site.site().members)) == ""
 
 
 async def test_without_room_no_member_stops(site):
@@ -265,11 +288,21 @@ async def test_without_room_no_member_stops(site):
     assert not site.called("stop")
 
 
-async def test_if_the_disk_fills_after_the_plan_those_that_ran_start_again_the_best_first(site):
-    site.running = set("bc")
+async def test_if_the_disk_fills_after_the_plan_no_member_stops(site):
     with pytest.raises(Refused):
         await site.repair(lambda: setattr(site, "free_kib", 0))
-    site.assert_serves("old", running="bc")
+    site.assert_serves("old")
+    assert not site.called("stop")
+
+
+async def test_if_newer_data_does_not_fit_those_that_ran_start_again_the_best_first(site):
+    def fill_disk():
+        site.free_kib *= not site.called("stop")
+
+    site.running, site.after_call = set("bc"), fill_disk
+    with pytest.raises(Refused):
+        await site.repair(lambda: site.write("old and late"))
+    site.assert_serves("old and late", running="bc")
     assert site.called("start") == "bc"
 
 
@@ -281,13 +314,20 @@ async def test_a_failure_before_the_block_is_taken_back(site, verb, running):
     site.assert_serves("old", running)
 
 
+async def test_ctrl_c_before_the_stop_leaves_no_files(site):
+    site.fail_after(2, asyncio.CancelledError(), "writing")
+    with pytest.raises(asyncio.CancelledError):
+        await site.repair()
+    site.assert_serves("old")
+
+
 async def test_a_failure_after_the_block_is_not_taken_back(site):
     site.fail_after(1, HostFailed("a", "The disk fails."), "replacing")
     with suppress(HostFailed):
         await site.repair()
     assert not site.running
     first = (await site.repair()).plans[0].steps[0].step
-    assert (first.action, first.members) == (VolumeAction.BLOCK, ("a", "b", "c"))
+    assert first == BlockStarts(("a", "b", "c"))
 
 
 def test_members_that_only_the_options_name_are_found(site):

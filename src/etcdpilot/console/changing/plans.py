@@ -73,7 +73,8 @@ def plan_heading(plan: Plan) -> str:
         isinstance(each.step, FreeHosts) or Trait.PAUSES_MEMBER in each.step.traits
         for each in plan.steps
     )
-    return heading if cluster_exists else f"{heading}    {quorum}"
+    is_on_files = plan.steps and not any(each.leaves.states for each in plan.steps)
+    return heading if cluster_exists or is_on_files else f"{heading}    {quorum}"
 
 
 def nothing_text(plan: Plan) -> str:

@@ -108,6 +108,22 @@ class SwitchToRestoredCluster(HasReason, frozen=True):
         return ""
 
 
+class BlockStarts(OfMembers, KeepsMembership, frozen=True):
+    """Keep the stopped members from starting with their old data, until it is swapped."""
+
+    members: tuple[str, ...]
+
+    traits = Trait.NEEDS_NO_MEMBERS
+
+    @property
+    def effects(self) -> Effects:
+        """Declare that the members stop for good, and that their old data is abandoned."""
+        return {DataEffect.DISMISSES: self.hosts, DataEffect.ABANDONS: self.hosts}
+
+    def __str__(self) -> str:
+        return f"block any start of {listed(self.members)} with the old data"
+
+
 class ActivateRestoredData(OfMembers, KeepsMembership, frozen=True):
     """Put the unpacked data in the place of the old data, on stopped members."""
 
@@ -165,6 +181,7 @@ RestoreStep = (
     | PrepareData
     | KeepDeletedFiles
     | SwitchToRestoredCluster
+    | BlockStarts
     | ActivateRestoredData
     | ProveRestored
 )

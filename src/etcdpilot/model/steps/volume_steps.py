@@ -11,15 +11,6 @@ from etcdpilot.model.steps.step_facts import DataEffect, Effects, OfMembers, Tra
 class VolumeAction(Enum):
     """What a `ChangeVolumes` step does. Each value is its sentence in a plan."""
 
-    STOP = "stop {}"
-    STOP_NODES = "stop the control plane and etcd of {}"
-    STAGE = "put the new data beside that of {}"
-    BLOCK = "block any start of {}"
-    SWAP = "swap the data of {}, and keep the old"
-    START = "start {}"
-    START_CONTROL_PLANE = "check the new cluster, and start the control plane of {}"
-    RETIRE = "set the old data of {} aside, and block any start"
-    CLEAN = "remove the temporary files of {}"
     SET_ASIDE = "stop {}, and set any data of it aside"
     RECREATE = "delete the pod of {} with its emptyDir, and let the new one join"
     ADD = "add {} to the member list"
@@ -31,14 +22,6 @@ class VolumeAction(Enum):
         """Return what this action does to the data of its members, in order."""
         effects: tuple[DataEffect, ...]
         match self:
-            case VolumeAction.STOP | VolumeAction.STOP_NODES:
-                effects = (DataEffect.RESCUES, DataEffect.STOPS)
-            case VolumeAction.BLOCK | VolumeAction.RETIRE:
-                effects = (DataEffect.DISMISSES, DataEffect.ABANDONS)
-            case VolumeAction.SWAP:
-                effects = (DataEffect.ABANDONS, DataEffect.RESTORES)
-            case VolumeAction.START:
-                effects = (DataEffect.STARTS,)
             case VolumeAction.SET_ASIDE:
                 effects = (DataEffect.REMOVES, DataEffect.DISMISSES, DataEffect.SETS_ASIDE)
             case VolumeAction.RECREATE:
@@ -47,12 +30,7 @@ class VolumeAction(Enum):
                 effects = (DataEffect.ADMITS,)
             case VolumeAction.START_EMPTY:
                 effects = (DataEffect.FILLS,)
-            case (
-                VolumeAction.STAGE
-                | VolumeAction.START_CONTROL_PLANE
-                | VolumeAction.CLEAN
-                | VolumeAction.PROMOTE
-            ):
+            case VolumeAction.PROMOTE:
                 effects = ()
             case _:
                 assert_never(self)
@@ -69,7 +47,7 @@ STATE_AFTER = JOINING | {VolumeAction.RECREATE: MemberState.VOTING}
 
 
 class ChangeVolumes(OfMembers, frozen=True):
-    """Take one action of a rebuild or rejoin on members that somebody else runs.
+    """Take one action of a rejoin on members that somebody else runs.
 
     A chart's scripts change the member list at any time, so each action checks it by itself.
     """
@@ -83,12 +61,7 @@ class ChangeVolumes(OfMembers, frozen=True):
         """Declare the action's effects on the data, for each of the step's members."""
         return dict.fromkeys(self.action.effects, self.members)
 
-    @property
-    def traits(self) -> Trait:
-        """Return the action's traits: a rejoin needs a quorum, and a rebuild may cost it."""
-        if self.action in STATE_AFTER:
-            return Trait.NEEDS_NO_MEMBERS | Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
-        return Trait.NEEDS_NO_MEMBERS | Trait.MAY_COST_QUORUM | Trait.PAUSES_MEMBER
+    traits = Trait.NEEDS_NO_MEMBERS | Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
 
     def __str__(self) -> str:
         text = self.action.value.format(listed(self.members))

@@ -13,7 +13,7 @@ from typing import Literal
 from msgspec import Struct
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.member_steps import PromoteLearner
@@ -198,8 +198,9 @@ def plan_on_files(steps: Sequence[Step]) -> Plan:
 
     No general check applies to it. What it gives up is still for the gate to judge.
     """
-    assert all(Trait.NEEDS_NO_MEMBERS in step.traits for step in steps)
-    return Plan("etcd", Membership(), tuple(planned_steps(steps, Membership())))
+    assert not any(Trait.NEEDS_MAJORITY in step.traits for step in steps)
+    nobody = Membership()
+    return Plan("etcd", nobody, tuple(PlannedStep(step, nobody, nobody) for step in steps))
 
 
 def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:

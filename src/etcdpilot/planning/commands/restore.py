@@ -1,9 +1,7 @@
 """Plans a restore of the whole cluster from a snapshot, or the rest of an interrupted one.
 
-The new data is prepared next to the old data while the old cluster runs, because this can fail: the
-disk may be full, or a connection may end. Then all members stop together, since old and restored
-members must not mix. The new identity is written to every host, so that old data cannot start any
-more. Then the old data is renamed, and the new members start together.
+`replace_data.py` has the order. Here the block is the new identity, which is written to every host,
+so that the start guard refuses old data.
 
 Members that were declared lost may return at any time, and give the old cluster a quorum. The
 invariant: when the new cluster starts, no old member that can be reached runs, and the data of a
@@ -31,16 +29,12 @@ from etcdpilot.model.spec.files import Files
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.restore_steps import (
-    ActivateRestoredData,
-    PrepareData,
     ProveRestored,
-    SwitchToRestoredCluster,
 )
 from etcdpilot.model.steps.steps import (
     DisableService,
     EnableServices,
     InstallBinaries,
-    StartMembers,
     Step,
     WriteFiles,
 )
@@ -50,6 +44,7 @@ from etcdpilot.planning.checks.data import set_aside
 from etcdpilot.planning.checks.deleted_data import keeping_steps
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+from etcdpilot.planning.commands.replace_data import Replacement, replace_data
 from etcdpilot.planning.commands.restore_input import RestoreInput
 from etcdpilot.planning.commands.restore_refusals import restore_refusals
 from etcdpilot.planning.commands.restore_warnings import restore_warnings
@@ -86,7 +81,7 @@ def restore_plan(before: PlanningInput, restore: Restore, *, in_repair: bool = F
         return plan_of(formed, refusals=refusals, without=without)
     if not inputs.begun:
         without = {**without, "login": "The users of the old cluster are replaced, too."}
-    steps = with_consumer_restarts(inputs, tuple(restore_steps(inputs)))
+    steps = with_consumer_restarts(inputs, tuple(replace_data(replacement_of(inputs))))
     return plan_of(formed, steps, warnings=restore_warnings(inputs), without=without)
 
 
@@ -123,44 +118,42 @@ def without_reused_hosts(inputs: PlanningInput) -> Observation:
     return replace(inputs.observed, hosts=tuple(hosts))
 
 
-def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
-    """Yield the steps that remain: prepare the data, stop all members, exchange the data, start.
-
-    The module's docstring says why this order is safe.
-    """
+def replacement_of(inputs: RestoreInput) -> Replacement:
+    """Say what is left of the restore, with the steps that our own members need besides."""
     restore, observed = inputs.restore, inputs.observed
+    left = Replacement(restore.source.name, restore.members, restore.cluster_id, inputs.because)
+    left = replace(left, unstarted=tuple(x for x in restore.members if needs_start(inputs, x)))
     if restore.started and inputs.begun:
         # The cluster is in use again. `apply` may have added members, and all have newer data.
-        yield from set_aside_steps(inputs)
-        yield from start_steps(inputs, ())
-        return
+        returned = tuple(set_aside_steps(inputs))
+        return replace(left, blocking=returned, proving=tuple(last_steps(inputs, ())))
     unplaced = tuple(name for name in restore.members if not inputs.has_restored_data(name))
     stopping = tuple(
         name
         for name, host in observed.reachable.items()
         if not inputs.has_restored_data(name) and host.is_up
     )
-    # First, because such a member may exit at any moment.
+    # First, because such a member may exit at any moment. Again after the staging, which is slow.
     first_copies = tuple(keeping_steps(inputs, stopping))
-    yield from first_copies
-    yield from prerequisite_steps(inputs, unplaced)
     unprepared = tuple(
         name for name in unplaced if observed.reachable[name].data.prepared != restore.mark
     )
-    if unprepared:
-        yield PrepareData(unprepared, restore.source.name)
     leaving = [name for name in observed.reachable if name not in restore.members]
     # The switch compares the logs of lost members that are back, before their data is renamed.
     has_unread_logs = restore.source.old_logs is not None and any(
         observed.reachable[name].data.has_member for name in leaving
     )
-    if not inputs.begun or stopping or has_unread_logs:
-        if unprepared:  # which takes long
-            yield from (step.repeated() for step in first_copies)
-        yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
-    exchange = tuple(data_exchange_steps(inputs, unplaced, leaving))
-    yield from exchange
-    yield from start_steps(inputs, unplaced, exchange)
+    blocking = tuple(blocking_steps(inputs, unplaced, leaving))
+    return replace(
+        left,
+        before_staging=(*first_copies, *prerequisite_steps(inputs, unplaced)),
+        unstaged=unprepared,
+        before_stop=tuple(step.repeated() for step in first_copies if unprepared),
+        stopping=stopping if not inputs.begun or stopping or has_unread_logs else None,
+        blocking=blocking,
+        unswapped=unplaced,
+        proving=tuple(last_steps(inputs, unplaced, blocking)),
+    )
 
 
 def prerequisite_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
@@ -173,10 +166,10 @@ def prerequisite_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Itera
         yield InstallBinaries(lacking, str(inputs.wanted.version))
 
 
-def data_exchange_steps(
+def blocking_steps(
     inputs: RestoreInput, unplaced: tuple[str, ...], leaving: list[str]
 ) -> Iterator[Step]:
-    """Yield the steps that set the old data aside, and put the prepared data in its place.
+    """Yield the steps that keep the old data from starting, and set it aside.
 
     The `unplaced` members do not have the restored data yet. Those `leaving` never get it.
     """
@@ -192,8 +185,6 @@ def data_exchange_steps(
     for name in sorted((*unplaced, *leaving), key=lambda name: name not in leaders):
         if observed.reachable[name].data.has_files:
             yield set_aside(inputs.wanted, name, inputs.because)
-    if unplaced:
-        yield ActivateRestoredData(unplaced)
 
 
 def expired_certificates(inputs: RestoreInput) -> nodes.Due:
@@ -205,14 +196,11 @@ def expired_certificates(inputs: RestoreInput) -> nodes.Due:
     return {name: files for name, files in due if name in inputs.restore.members}
 
 
-def start_steps(
+def last_steps(
     inputs: RestoreInput, unplaced: tuple[str, ...], earlier: Sequence[Step] = ()
 ) -> Iterator[Step]:
-    """Yield the last steps: start the restored members and their timers, and verify them."""
+    """Yield the steps after the start: enable the members and their timers, and verify them."""
     restore, observed = inputs.restore, inputs.observed
-    to_start = tuple(name for name in restore.members if needs_start(inputs, name))
-    if to_start:
-        yield StartMembers(to_start)
     disabled = tuple(
         name
         for name in restore.members

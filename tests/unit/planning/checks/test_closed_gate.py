@@ -16,6 +16,7 @@ from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
+    BlockStarts,
     KeepDeletedFiles,
     ProveRestored,
     SwitchToRestoredCluster,
@@ -50,7 +51,7 @@ async def gated(steps, clearance=None, installed=()):
     {
         "a restore": (RESTORE, WHOLE, ""),
         "its steps in another command": (RESTORE, None, "REF-001"),
-        "those of a rebuild": ([ChangeVolumes(VolumeAction.SWAP, (A,))], None, "REF-001"),
+        "those of a rebuild": ([BlockStarts((A,))], None, "REF-001"),
         "those of destroy": ([RenameData(((A, "/d"),), "")], None, "REF-001"),
         "a compaction": ([CompactHistory(5, "")], Clearance(DataEffect.DROPS_HISTORY), ""),
         "another effect": ([DropV2Store("", "")], Clearance(DataEffect.DROPS_HISTORY), "REF-001"),

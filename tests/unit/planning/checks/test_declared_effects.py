@@ -13,7 +13,12 @@ from etcdpilot.model.steps import step_facts
 from etcdpilot.model.steps.correction_steps import CorrectMembers
 from etcdpilot.model.steps.move_in_steps import RetireOldPod
 from etcdpilot.model.steps.release_steps import DropV2Store
-from etcdpilot.model.steps.restore_steps import ProveRestored
+from etcdpilot.model.steps.restore_steps import (
+    ActivateRestoredData,
+    BlockStarts,
+    PrepareData,
+    ProveRestored,
+)
 from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers, Step
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
@@ -75,12 +80,10 @@ def on_volume(*actions):
         ([MoveDataAside(A, "", ""), StartMembers((A,)), ProveRestored((A,), "")], "abandoned"),
         ([CompactHistory(5, "")], "dropped"),
         ([DropV2Store("", "")], "dropped"),
-        (on_volume("STOP"), "closing"),
-        (on_volume("START"), "starting"),
-        (on_volume("SWAP", "START"), "abandoned"),
-        (on_volume("RETIRE"), "abandoned closing"),
+        ([ActivateRestoredData((A,)), StartMembers((A,))], "abandoned"),
+        ([BlockStarts((A,))], "abandoned closing"),
         (on_volume("RECREATE"), "set_aside removed filled removed_first"),
-        (on_volume("STAGE", "CLEAN"), ""),
+        ([PrepareData((A,), "")], ""),
     ],
 )
 def test_the_affected_members_follow_from_the_declarations(steps, expected):

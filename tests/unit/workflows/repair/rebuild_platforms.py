@@ -16,12 +16,14 @@ from etcdpilot.hosts.scripts.failed_start_scripts import GLANCE
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.next_step import Means, Repair
+from etcdpilot.model.plans.events import Done
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
+from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers
@@ -96,7 +98,7 @@ class BrokenSite:
     steps_left: str = ""  # for the user of k3s
 
     def __post_init__(self):
-        self.before_stop = self.after_staging = lambda: None
+        self.before_stop = self.after_stop = self.after_staging = lambda: None
         self.write(WRITES)
         patch = self.monkeypatch.setattr
         self.monkeypatch.setenv("XDG_STATE_HOME", str(self.folder / "state"))
@@ -124,6 +126,10 @@ class BrokenSite:
 
     async def start(self, name="old"):
         self.notes += [f"start {name}"] * (f"start {name}" not in self.notes)
+
+    def note_event(self, event):
+        if isinstance(event, Done) and isinstance(event.step, SwitchToRestoredCluster):
+            self.after_stop()
 
     def database(self, name="old"):
         return self.folder / name / "member/snap/db"
@@ -160,6 +166,7 @@ class BrokenSite:
     async def rebuild(self, options="--rebuild", **changes):
         """Run it as `repair` does, once its table has chosen a rebuild."""
         run = self.run = unattended(options, **changes)
+        run.user.dialog().show_event = self.note_event
         if self.backup:
             run.backup = name = f"old:{self.backup}"
             run.restores = "--rebuild" in options

@@ -41,12 +41,12 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.chart_lock import chart_locked
-from etcdpilot.workflows.repair.file_steps import Confirm
 from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers, rebuild_for_rejoin
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.plans_on_files import Confirm
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")

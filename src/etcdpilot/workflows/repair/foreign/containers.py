@@ -12,14 +12,15 @@ from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, NextStep, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, Seat
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.planning.repair.faults import have_all_moved
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild.files import look, unfinished_stamp
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.files import look
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, PeerUrls, RebuildSite
 
 MOST_MISSES = 10

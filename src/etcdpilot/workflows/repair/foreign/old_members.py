@@ -5,6 +5,7 @@ aside after the next look has compared it. From then on they cannot start, also 
 """
 
 from collections.abc import Collection, Sequence
+from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
@@ -19,18 +20,25 @@ from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.histories import with_writes
+from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
+from etcdpilot.model.steps.node_steps import StopControlPlane
 from etcdpilot.model.steps.step_facts import DataEffect
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.model.steps.steps import RenameData, Step, StopMembers
 from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.planning.checks.general_checks import plan_on_files
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
-from etcdpilot.workflows.repair.file_steps import Confirm, file_steps
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.plans_on_files import Confirm, executor_of
 from etcdpilot.workflows.repair.rebuild.files import keep_deleted_files
+
+RETIRING = replace(
+    FOR_HOSTS, set_all_aside="set the old data of {members} aside, and block any start"
+)
 
 
 @dataclass
@@ -56,26 +64,32 @@ class OldMembers:
         """Stop the old members. Rename their data too, if none has run since it was compared."""
         members, clearance = self.supervisor.members, self.clearance(repair.consent)
         names, nodes = tuple(members), ControlPlanes(members.items())
-        stop = VolumeAction.STOP_NODES if nodes.names else VolumeAction.STOP
-        actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
-        with file_steps(self.run, state, confirm_lock) as steps:
-            if not await steps.agree([ChangeVolumes(each, names) for each in actions], clearance):
-                return
-            async with steps.taking(stop):
-                if self.may_have_run:
-                    data = {
-                        n: MemberData(x.machine.run, locate_member(x)) for n, x in members.items()
-                    }
-                    await keep_deleted_files(data, self.run.report.kept)
+        data = {name: MemberData(x.machine.run, locate_member(x)) for name, x in members.items()}
+        steps: list[Step] = [StopControlPlane(nodes.names)] if nodes.names else []
+        steps.append(StopMembers(names, "they have the data from before a rebuild"))
+        if not self.may_have_run:
+            places = tuple((name, member.place.data) for name, member in data.items())
+            steps.append(RenameData(places, self.stamp, RETIRING))
+
+        async def take(step: Step) -> bool:
+            """Carry out one step. After a member has run, the next round compares its data."""
+            if isinstance(step, StopControlPlane):
                 await nodes.stop()
+            elif isinstance(step, StopMembers):
+                if self.may_have_run:
+                    await keep_deleted_files(data, self.run.report.kept)
                 have_run = [await self.supervisor.stop(name) for name in names]
-            if self.may_have_run or any(have_run):
-                return  # the next round compares their data again
-            async with steps.taking(VolumeAction.RETIRE):
+                return not any(have_run)
+            else:
                 sides = as_sides(clearance.loss.others, is_of_kubernetes=bool(nodes.names))
                 note_given_up(state, sides, datetime.now(UTC))
                 for name in names:
                     await self.set_aside(name, state)
+            return True
+
+        with executor_of(take, self.run, state, confirm_lock) as executor:
+            if await executor.agree(plan := plan_on_files(steps), clearance):
+                await executor.follow(plan)
 
     def clearance(self, consent: Consent) -> Clearance:
         """Return for the gate which later writes of the old members would be lost, and the consent.

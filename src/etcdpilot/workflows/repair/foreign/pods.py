@@ -28,10 +28,11 @@ from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_po
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.observing.starts.data_files import entries_at
 from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild.files import look, unfinished_stamp
+from etcdpilot.workflows.repair.rebuild.files import look
 
 ROLLOUT_LOOKS = 150  # for each pod
 ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'

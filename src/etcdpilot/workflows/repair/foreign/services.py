@@ -42,7 +42,7 @@ from etcdpilot.workflows.repair.foreign.without_manager import steps_around_data
 from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.files import look
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import SERVICES, RebuildSite
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 

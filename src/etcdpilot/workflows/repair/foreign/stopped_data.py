@@ -35,7 +35,7 @@ from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import DIRECTORY, PeerUrls, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice
 from etcdpilot.workflows.repair.volume_change import volumes_locked

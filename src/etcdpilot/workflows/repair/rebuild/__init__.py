@@ -1,4 +1,4 @@
 """Rebuilds a cluster in the data directories of members that somebody else runs.
 
-`procedure.py` has the order. A platform describes itself as a `RebuildSite` (`site.py`).
+`in_place.py` has the loop, and `steps.py` the steps. A platform is a `RebuildSite` (`site.py`).
 """

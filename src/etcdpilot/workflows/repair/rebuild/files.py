@@ -1,7 +1,7 @@
 """Reads and changes the data files of all members of a rebuild. Each function can be repeated."""
 
-import secrets
 from collections.abc import Mapping
+from copy import replace
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.state.installed import LogSource
@@ -40,9 +41,16 @@ class NewCluster:
     peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
     former_ids: tuple[str, ...] = ()  # by which old members are recognised if they return
     left_out: tuple[tuple[str, str], ...] = ()  # their names and client URLs, for the same reason
-    kept: FilesToPutBack | None = (
-        None  # in place of all that: its only member gets these files back
-    )
+    kept: FilesToPutBack | None = None  # instead, its only member gets these files back
+    digest: str = ""  # the SHA-256 of the snapshot
+
+    def stands_for(self, later: NewCluster) -> bool:
+        """Tell whether this cluster is as good as one that was chosen from a later reading.
+
+        It must have the same data and members, and a revision far above what that has seen.
+        """
+        is_same = self == replace(later, snapshot=self.snapshot, revision=self.revision)
+        return is_same and self.revision > later.revision - BUMP // 2
 
 
 async def look(members: Members) -> dict[str, SwapState]:
@@ -51,20 +59,12 @@ async def look(members: Members) -> dict[str, SwapState]:
     return dict(zip(members, states, strict=True))
 
 
-def unfinished_stamp(states: States) -> str:
-    """Return the stamp of the newest rebuild that has begun on any member, or an empty text."""
-    return max((state.stamp for state in states.values() if state.has_begun), default="")
-
-
-def with_stamp(states: States, stamp: str) -> dict[str, SwapState]:
-    """Return the states of the members that have the new files of this rebuild."""
-    return {name: state for name, state in states.items() if stamp and state.stamp == stamp}
-
-
 def are_unchanged(before: States, after: States) -> bool:
     """Tell whether the stamps of the files prove that no member's data has changed."""
-    is_proven = all(are_same(state.listed, after[name].listed) for name, state in before.items())
-    return is_proven and before == after
+    return all(
+        state.files == after[name].files and are_same(state.listed, after[name].listed)
+        for name, state in before.items()
+    )
 
 
 async def clear(members: Members, states: States) -> None:
@@ -135,14 +135,14 @@ async def keep_deleted_files(members: Members, kept: list[tuple[str, str]]) -> N
     await gather_all(*map(rescue, with_logs))
 
 
-async def stage(new: NewCluster, disks: Disks, states: States) -> str:
+async def stage(new: NewCluster, token: str, disks: Disks, states: States) -> str:
     """Write the new database and WALs beside each member's old data, and return their stamp.
 
-    The cluster and its members get new IDs, which keep members with old data out.
+    The cluster and its members get new IDs from the `token`, which keep members with old data out.
     """
     if new.kept is not None:
         return await stage_kept(new.kept, disks, states)
-    token, stamp = secrets.token_hex(), new_stamp()
+    stamp = new_stamp()
     founders = [
         StoredMember(member_id(urls, token), name, urls, (), False)
         for name, urls in new.peer_urls.items()
@@ -161,6 +161,7 @@ async def stage(new: NewCluster, disks: Disks, states: States) -> str:
         files = raft_files(founder, founders) | {"id": b"%x" % founder.id, **shared}
         uploads.append(disks.members[founder.name].stage_files(new.database, files, stamp))
     await gather_all(*uploads)
+    new.database.unlink()
     return stamp
 
 

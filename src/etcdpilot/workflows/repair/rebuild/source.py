@@ -131,7 +131,8 @@ class Chooser:
                 if mates and not self.has_stopped:
                     self.run.user.tell(WITHOUT_MATES.format(listed(mates)))
         revision = first_revision(survivors, source, has_loss=bool(self.decision.lost))
-        new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls, kept=self.kept)
+        new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls)
+        new = replace(new, kept=self.kept, digest=source.sha256)
         new = with_former_members(new, site, survivors, left_out, stored)
         self.require_restorable(source, new)
 
@@ -179,14 +180,6 @@ class Chooser:
         shown = None if by_option else self.accepted
         consent = replace(self.repair.consent, accepts_loss=True, shown_loss=shown)
         return Clearance(DataEffect.ABANDONS, self.decision.loss, consent)
-
-    def begin_stop(self) -> None:
-        """Note that the members stop now, and begin to watch for left-out members that return.
-
-        So the timeout of a host that is off passes while the members stop and get their files.
-        """
-        self.has_stopped = True
-        self.left_out.begin()
 
     def discard_mirrors(self) -> None:
         """Delete the local copies of the members' files, once they are read for the last time."""

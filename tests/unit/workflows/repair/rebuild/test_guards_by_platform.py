@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.kube.interface import LEASE
 from etcdpilot.libs.snapshot.writer import write_snapshot
@@ -28,7 +29,7 @@ from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.rebuild import clients, procedure, site
+from etcdpilot.workflows.repair.rebuild import clients, site
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
     CONTAINERS,
@@ -223,7 +224,7 @@ async def write_before_stop(broken):
 
 
 async def start_after_stop(broken):
-    broken.after_staging = lambda: os.utime(broken.database(), (1, 1))
+    broken.after_stop = lambda: os.utime(broken.database(), (1, 1))
     await is_refused(broken, StalePlanError, "Something has started old")
 
 
@@ -251,7 +252,7 @@ async def interruption_and_other_copy(broken):
     """A run that finishes a rebuild from the members' data does not take that for its --backup."""
     kept = shutil.copy(broken.database(), broken.folder / "member.aside-1")
     with broken.monkeypatch.context() as patch, pytest.raises(HostFailed):
-        patch.setattr(procedure, "SWAP", "exit 1")
+        patch.setattr(member_data, "SWAP", "exit 1")
         await broken.rebuild()
     broken.backup = kept
     await broken.rebuild(ALL_OPTIONS)

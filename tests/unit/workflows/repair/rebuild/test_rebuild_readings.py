@@ -26,7 +26,7 @@ from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
-from etcdpilot.workflows.repair.rebuild.procedure import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.tables import cases

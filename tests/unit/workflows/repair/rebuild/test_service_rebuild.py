@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, VACATE
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.model.errors import (
@@ -30,7 +31,7 @@ from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign import service_supervisor
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
-from etcdpilot.workflows.repair.rebuild import clients, files
+from etcdpilot.workflows.repair.rebuild import clients
 from tests.unit.start_evidence import seen
 from tests.unit.workflows.repair.broken_clusters import Host
 from tests.unit.workflows.repair.rebuild_platforms import SERVICES, BrokenSite
@@ -102,9 +103,9 @@ async def test_no_directory_is_created_while_its_member_could_start_in_it(node, 
     node.names = ("old", "new")
     shutil.rmtree(node.folder / "new")
     existed, stop = [], node.stop
-    node.stop = lambda name: existed.append((node.folder / "new").exists()) or stop(name)
+    node.stop = lambda name: existed.append((name, (node.folder / "new").exists())) or stop(name)
     await node.rebuild()
-    assert existed[:2] == [False, False] and node.database("new").exists()
+    assert existed[0] == ("new", False) and node.database("new").exists()
 
 
 async def test_a_link_to_the_data_of_a_running_member_is_no_other_data(node, tmp_path):
@@ -128,18 +129,10 @@ async def test_the_log_leads_to_the_newer_data_of_a_stopped_member(node, tmp_pat
 async def test_a_returned_member_calls_an_interrupted_rebuild_off_until_the_swap(
     node, monkeypatch, is_swapped
 ):
-    before, run_on = node.database().read_bytes(), files.run_on
-
-    async def fail_at_swap(members, names, doing, script):
-        if is_swapped or not doing.startswith("replacing"):
-            await run_on(members, names, doing, script)
-        if doing.startswith("replacing"):
-            raise HostFailed("old", "The connection ends.")
-
-    monkeypatch.setattr(files, "run_on", fail_at_swap)
-    with pytest.raises(HostFailed):
+    before = node.database().read_bytes()
+    with monkeypatch.context() as patch, pytest.raises(HostFailed):
+        patch.setattr(member_data, "SWAP", f"{member_data.SWAP * is_swapped}\nexit 1")
         await node.rebuild(WITHOUT_NEW)
-    monkeypatch.setattr(files, "run_on", run_on)
     node.names = ("old", "new")
     await node.rebuild("")
     assert (node.database().read_bytes() != before) is is_swapped

@@ -1,0 +1,137 @@
+"""Runs the loop of a rebuild in place: observe, plan, and let the engine take the steps."""
+
+import asyncio
+import posixpath
+from contextlib import AsyncExitStack, suppress
+
+from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.planning.commands.rebuild import (
+    RebuildInput,
+    States,
+    calling_off_plan,
+    finishing_plan,
+    rebuild_plan,
+)
+from etcdpilot.state.directory import LockedState
+from etcdpilot.state.given_up import interrupted_source
+from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
+from etcdpilot.workflows.change.machine_locks import machines_locked
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.plans_on_files import FileExecutor, executor_of, require_cleared
+from etcdpilot.workflows.repair.rebuild import clients, files
+from etcdpilot.workflows.repair.rebuild.site import RebuildSite
+from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
+from etcdpilot.workflows.repair.rebuild.steps import RebuildSteps
+
+
+async def rebuild_in_place(
+    site: RebuildSite, run: RepairRun, repair: Repair, state: LockedState
+) -> Choice | None:
+    """Replace the data of all members by that of a new cluster, or finish an interrupted rebuild.
+
+    Return what was chosen, or None if this run has chosen nothing. A dry run ends with the plan.
+    """
+    async with AsyncExitStack() as stack:
+        hosts = () if run.dry_run else site.guarded("host locks").values()
+        locks = await stack.enter_async_context(machines_locked(each.machine for each in hosts))
+        chooser = await stack.enter_async_context(choosing(site, run, repair))
+        steps = RebuildSteps(site, run, state, chooser, await files.look(site.members))
+        confirm = site.confirm_lock or locks.confirm
+        executor = stack.enter_context(executor_of(steps.take, run, state, confirm))
+        seen = input_of(site, steps.before)
+
+        if plan := calling_off_plan(seen):
+            run.user.tell(
+                "The interrupted rebuild is called off: members of the old cluster are back."
+            )
+            if await executor.agree(plan, None):
+                await executor.follow(plan)
+            return None
+        if plan := finishing_plan(seen):
+            refuse_other_choice(run, state)
+            is_done = await executor.agree(plan, chooser.clearance) and await executor.follow(plan)
+        else:
+            is_done = await rebuild_anew(seen, steps, executor)
+        if not is_done:
+            return steps.choice if run.dry_run else None
+        await files.clear(site.members, steps.staged)
+
+    run.restores &= steps.choice is None and is_other_than_backup(run)
+    run.report.afterwards += clients.advice_afterwards(site, steps.choice, run)
+    return steps.choice
+
+
+def input_of(site: RebuildSite, states: States) -> RebuildInput:
+    """Collect for the planner what the files, the diagnosis and the platform show."""
+    rules = site.rules
+    silent = tuple(name for name in site.members if name not in site.running)
+    return RebuildInput(
+        states,
+        site.control_planes.names,
+        is_left_to_user=rules.is_one_directory,
+        has_quorum=bool(site.evidence and quorum_of(site.evidence).holds),
+        stoppable=() if rules.is_one_directory or rules.stops_together else silent,
+    )
+
+
+async def rebuild_anew(seen: RebuildInput, steps: RebuildSteps, executor: FileExecutor) -> bool:
+    """Choose the source, ask, and replace the data. Return False if that was not done.
+
+    A failure before the first block is taken back.
+    """
+    chooser = steps.chooser
+
+    def planned() -> Plan:
+        """Plan for the present choice."""
+        source, cluster_id = steps.new_cluster()
+        return rebuild_plan(seen, source, cluster_id, is_stopped=chooser.has_stopped)
+
+    steps.choice = await chooser.choose()
+    if steps.choice is None or not await executor.agree(plan := planned(), chooser.clearance):
+        return False
+    try:
+        if await executor.follow(plan):
+            return True
+        if not chooser.has_stopped:  # the old cluster has its quorum back
+            await steps.take_back()
+            return False
+        # The stopped members have newer data. The chooser has asked about any further loss.
+        require_cleared(plan := planned(), chooser.clearance)
+        return await executor.follow(plan)
+    except EtcdpilotError:
+        if not steps.has_blocked:
+            await steps.take_back()
+        raise
+    except asyncio.CancelledError:
+        if not chooser.has_stopped:  # the cluster may serve on, and no later command would clean up
+            with suppress(EtcdpilotError):
+                await steps.take_back()
+        raise
+
+
+def refuse_other_choice(run: RepairRun, state: LockedState) -> None:
+    """Refuse a --member that differs from the choice of the interrupted rebuild.
+
+    A --backup that differs cannot be used before that rebuild is finished.
+    """
+    if run.backup:
+        begun = interrupted_source(state)
+        if begun is None:
+            doubt = "The interrupted rebuild is finished with the data that it has chosen."
+            run.user.tell(f"{doubt} If that is not {run.backup}, run this again afterwards.")
+        elif posixpath.basename(begun) != posixpath.basename(run.backup):
+            run.report.has_finished_other_rebuild = True
+            run.user.tell(f"An interrupted rebuild comes first. It does not use {run.backup}.")
+    elif run.named:
+        require_same_choice(state, run.named)
+        # If it began on another machine, this one has no record of its choice.
+        run.user.tell("--member is not used: the interrupted rebuild has chosen its data.")
+
+
+def is_other_than_backup(run: RepairRun) -> bool:
+    """Tell whether the rebuild that this run has finished cannot have been from its backup."""
+    has_made_it = any((run.backup or "").endswith(path) for _, path in run.report.kept)
+    return has_made_it or run.report.has_finished_other_rebuild
