@@ -266,8 +266,7 @@ def test_members_whose_hosts_have_new_addresses_do_not_start_at_the_old_ones():
 
 def test_several_new_members_are_added_after_the_change_to_https():
     site = three(TlsMode.MUTUAL)
-    new = (replace(site.wanted.members[0], name=name) for name in ("etcd-3", "etcd-4"))
-    site.wanted = replace(site.wanted, members=(*site.wanted.members, *new))
+    site.wanted = replace(site.wanted, members=(*site.wanted.members, a_member(3), a_member(4)))
     (refusal,) = tls_migration_refusals(site.inputs())
     assert "Take them out of the cluster file" in str(refusal.remedy)
 

@@ -98,8 +98,9 @@ def make_requests(
         )
     # A member that the cluster file no longer has may be needed for the quorum of its own removal.
     gone, _ = former_machines(wanted, state)
-    wanted = replace(wanted, members=(*wanted.members, *(x for x in gone if x.name in owners)))
-    all_of_them = tuple(wanted_requests(with_addresses(wanted, addresses)))
+    leaving = (replace(wanted, members=(each,)) for each in gone if each.name in owners)
+    of_leaving = (x for each in leaving for x in wanted_requests(each) if x[0] != OPERATOR_PAIR)
+    all_of_them = (*wanted_requests(with_addresses(wanted, addresses)), *of_leaving)
     known = dict.fromkeys(owner for owner, _, _ in all_of_them)
     if unknown := sorted(set(owners) - set(known)):
         raise SpecError(
