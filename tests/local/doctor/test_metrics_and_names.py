@@ -16,7 +16,7 @@ from etcdpilot.etcd.http_session import get
 from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.observing.installed.consumers import API_SERVER
 from etcdpilot.observing.probes.metrics import WANTED
-from etcdpilot.workflows.doctor import external
+from etcdpilot.workflows.doctor import found_hosts
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.extent import only_long
 from lab.support.local.changing import Cluster
@@ -66,7 +66,7 @@ async def test_the_names_in_a_consumers_file_are_tried(tmp_path, monkeypatch):
         alias = url.replace("127.0.0.1", "localhost")
         (given,) = await findings(alias, "CONS-014")
         manifest = f"--etcd-servers={url},{alias},{other.endpoints[0]}"
-        monkeypatch.setattr(external, "files_here", lambda: [(API_SERVER, manifest)])
+        monkeypatch.setattr(found_hosts, "files_here", lambda: [(API_SERVER, manifest)])
         refused, elsewhere = await findings(url, "CONS-014")
     assert "host-whitelist" in refused.what and refused.what == given.what
     assert f"{other.endpoints[0]}: it leads to another cluster" in elsewhere.what

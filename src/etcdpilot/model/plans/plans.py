@@ -126,7 +126,7 @@ class RetentionCut(Struct, frozen=True):
     not_listed: tuple[str, ...] = ()  # why a store may lose more than these
 
 
-class Permission(Struct, frozen=True):
+class GatePass(Struct, frozen=True):
     """Says what a plan may do to the data as a whole. The gate accepts only a `Clearance`."""
 
     effect: DataEffect  # for which the user has called the command, and confirms its plan
@@ -150,7 +150,7 @@ class Plan:
     loss: LossReport | None = field(default=None, compare=False)  # neither saved nor digested
     retention: RetentionCut | None = None  # it needs consent, also without steps
     # Only the loop that carries out the plan reads these. They are neither saved nor shown.
-    clearance: Permission | None = field(default=None, compare=False)  # for the gate
+    clearance: GatePass | None = field(default=None, compare=False)  # for the gate
     waiting: Plan | None = field(default=None, compare=False)  # what is left to `apply`
     # If this plan fails, the next one is made without the precaution of this name.
     precaution: str = field(default="", compare=False)

@@ -8,7 +8,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.next_step import Topic
-from etcdpilot.model.plans.plans import Permission
+from etcdpilot.model.plans.plans import GatePass
 from etcdpilot.model.reports.copies import DataCopy, consent_covers
 
 
@@ -25,7 +25,7 @@ class PlannedLoss(Struct, frozen=True):
         return tuple(map(str, self.writes))
 
 
-class Clearance(Permission, frozen=True):
+class Clearance(GatePass, frozen=True):
     """Tells the gate what a command may give up as a whole, and what its planner has found.
 
     Without one, the gate refuses a plan that ends a cluster, replaces its data, or drops a part of
