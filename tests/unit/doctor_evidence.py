@@ -33,6 +33,7 @@ from etcdpilot.model.state.observation import (
 )
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
+from tests.unit.data_copies import copies_of
 
 NOW = datetime(2026, 12, 17, 12, tzinfo=UTC)
 HOUR, DAY = 3600.0, 86400.0
@@ -145,6 +146,7 @@ def cluster_evidence(
         else:
             more.append(each)
     listed = tuple(each.entry for each in found.values() if each.entry is not None)
+    changes["copies"] = copies_of(*changes.get("copies", ()))
     made = ClusterEvidence("c1", NOW, (*found.values(), *more), Known(listed), Known(()))
     return with_signs(replace(made, **changes))
 

@@ -1,10 +1,8 @@
 """Builds the description of a kept copy."""
 
-from copy import replace
-
-from etcdpilot.model.reports.copies import UNREAD
 from etcdpilot.model.reports.kept_copies import KeptPlace
+from tests.unit.data_copies import changed, data_copy
 
 
 def kept_copy(member, path, host="", reason="", **facts):
-    return replace(UNREAD.kept_at(KeptPlace(member, path, host, reason)), **facts)
+    return changed(data_copy("", "").kept_at(KeptPlace(member, path, host, reason)), **facts)

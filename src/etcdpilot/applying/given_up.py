@@ -16,7 +16,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import DataCopy, compare
+from etcdpilot.model.reports.copies import NO_COPIES, Content, Copies, DataCopy, Process
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
@@ -90,7 +90,7 @@ async def note_if_returned(name: str, context: StepContext) -> None:
     data = await files_of(name, context)
     if data and data.cluster_id != restore.cluster_id and leads_somewhere(data):
         copy = DataCopy(name, "").with_files(data)
-        (own,) = as_sides([copy], is_of_kubernetes=restore.source.programs.kubernetes)
+        (own,) = as_sides(Copies((copy,)), is_of_kubernetes=restore.source.programs.kubernetes)
         side = restore.lost if name in restore.lost else own.side
         note_given_up(context.state, [replace(own, side=side)], context.clock.now())
 
@@ -129,13 +129,13 @@ async def note_old_members(
             copies.append(DataCopy(name, cluster_id).with_files(data))
             is_of_kubernetes |= any(each.key.startswith(REGISTRY_PREFIX) for each in data.writes)
     copies = [await comparable(copy, copies, context) for copy in copies]
-    sides = as_sides(copies, is_of_kubernetes=is_of_kubernetes)
+    sides = as_sides(Copies(tuple(copies)), is_of_kubernetes=is_of_kubernetes)
     note_given_up(context.state, sides, context.clock.now(), old, source.name)
 
 
 async def comparable(copy: DataCopy, copies: Sequence[DataCopy], context: StepContext) -> DataCopy:
     """Add the entries of its WAL that tell a member that is behind from one of another history."""
-    others = (x for x in copies if x is not copy and compare(copy, x) is Relation.UNKNOWN)
+    others = (x for x in copies if x is not copy and NO_COPIES.compare(copy, x) is Relation.UNKNOWN)
     indexes = {at for each in others for at in each.log.anchors}
     is_follower = copy.leader and as_hex(copy.leader) != copy.member_id
     if is_follower or not (indexes and copy.log.last):
@@ -149,8 +149,14 @@ async def comparable(copy: DataCopy, copies: Sequence[DataCopy], context: StepCo
 
 
 def as_answered(name: str, status: MemberStatus) -> DataCopy:
-    copy = DataCopy(name, as_hex(status.cluster_id), as_hex(status.member_id), leader=status.leader)
-    return replace(copy, revision=status.revision, log=RaftLog(status.raft_term, status.raft_index))
+    return DataCopy(
+        name,
+        as_hex(status.cluster_id),
+        as_hex(status.member_id),
+        content=Content(status.revision),
+        log=RaftLog(status.raft_term, status.raft_index),
+        process=Process(leader=status.leader),
+    )
 
 
 async def files_of(name: str, context: StepContext, copy: str = "") -> DataReport | None:

@@ -20,13 +20,14 @@ from etcdpilot.model.advice import (
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.v2_api import COST_OF_DEFAULT, COST_OF_REMOVAL
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.copies import DataCopy, not_compared
+from etcdpilot.model.reports.copies import not_compared
 from etcdpilot.model.reports.judged_advice import AdvisedCluster, judged_advice
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.managers import PLAIN, Kubeadm, setting_aside
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.model.state.membership import PAUSE, Membership, MemberState
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NOW, cluster_evidence, cut_off, dead, entry, member
 
 REMOVE, RENAME = Command("member remove a"), setting_aside("/data/member", NOW)
@@ -76,7 +77,7 @@ def test_stops_add_up_until_their_members_start():
 
 @pytest.mark.parametrize("fate", Relation)
 def test_data_with_other_writes_is_renamed_only_by_choice(fate):
-    copies = (DataCopy("a", "1", fate=fate), DataCopy("b", "1", leader=2))
+    copies = copies_of(data_copy("a", "1", fate=fate), data_copy("b", "1", leader=2))
     text = printed(Remedy(REMOVE, RENAME), "bc", "a", copies=copies)
     assert (str(RENAME) in text) == (fate is not Relation.DIFFERS)
     assert (not_compared("a") in text) == (fate is Relation.UNKNOWN)
@@ -101,10 +102,12 @@ def test_only_a_quorum_of_its_own_history_excuses_the_stop_of_such_a_member():
 
 def test_no_new_cluster_is_forced_beside_a_quorum_or_newer_data():
     force = instruct("Force it.", Act.FORCE_NEW)
-    newer = DataCopy("b", "1", missing_in=frozenset("a"))
+    newer = data_copy("b", "1", missing_in=frozenset("a"))
     assert printed(force, "", "ab", unwritten=frozenset("b")) == force
     assert not_compared("b") in printed(force, "", "ab")
-    assert force not in printed(force, "bc", "a") + printed(force, "", "ab", copies=(newer,))
+    assert force not in printed(force, "bc", "a") + printed(
+        force, "", "ab", copies=copies_of(newer)
+    )
 
 
 @pytest.mark.parametrize(

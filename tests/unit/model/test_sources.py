@@ -1,22 +1,19 @@
 """Which copy a cluster is rebuilt from, and what that loses."""
 
-from copy import replace
-
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.wal.summary import EntryMark
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
+from tests.unit.data_copies import changed, copies_of, salvaged
 
 
 def survivor(name, revision, cluster_id="a", term=2, **evidence):
     source = RestoreSource("", name, 0, "", revision, None)
-    copy = DataCopy(name, cluster_id, revision=revision, **evidence)
     writes = (KeyValue(b"key", b"", revision, revision, 1, 0),)
-    return Survivor(name, False, term, revision, source, copy=copy, writes=writes)
+    return salvaged(name, term, revision, source, cluster_id, writes=writes, **evidence)
 
 
 def backup(revision, cluster_id="a"):
@@ -25,34 +22,35 @@ def backup(revision, cluster_id="a"):
 
 def test_a_backup_that_has_the_writes_of_the_member_and_more_is_used_without_a_loss():
     member, newer = survivor("m", 10, samples={"backup": Relation.CONTAINS}), backup(20)
-    assert best_source([member], [newer]) is newer
-    assert not list(stored_losses(newer, [member], [newer.copy]))
-    assert best_source([member], [backup(10)]) is member
+    assert best_source(copies_of(member), [newer]) is newer
+    assert not list(stored_losses(newer, copies_of(member), [newer]))
+    assert best_source(copies_of(member), [backup(10)]) is member
 
 
 def test_a_backup_of_another_history_or_cluster_is_not_used():
     member = survivor("m", 10, samples={"backup": Relation.DIFFERS})
-    assert best_source([member], [backup(20)]) is member
-    assert len(list(stored_losses(member, [member], [backup(20).copy]))) == 1
-    assert best_source([survivor("m", 10)], [backup(20, "b")]).name == "m"
+    assert best_source(copies_of(member), [backup(20)]) is member
+    assert len(list(stored_losses(member, copies_of(member), [backup(20)]))) == 1
+    assert best_source(copies_of(survivor("m", 10)), [backup(20, "b")]).name == "m"
 
 
 def test_an_older_backup_with_other_writes_is_a_loss():
-    member, older = survivor("m", 10), backup(5).copy
-    assert not list(stored_losses(member, [member], [older]))
-    assert list(stored_losses(member, [member], [replace(older, samples={"m": Relation.DIFFERS})]))
+    member, older = survivor("m", 10), backup(5)
+    assert not list(stored_losses(member, copies_of(member), [older]))
+    other = changed(older, samples={"m": Relation.DIFFERS})
+    assert list(stored_losses(member, copies_of(member, other).only([member]), [other]))
 
 
 def test_a_backup_that_cannot_be_compared_is_used_only_with_consent():
     member, newer = survivor("m", 10), backup(20)
-    assert best_source([member], [newer]) is newer
-    assert list(stored_losses(newer, [member], [newer.copy]))
+    assert best_source(copies_of(member), [newer]) is newer
+    assert list(stored_losses(newer, copies_of(member), [newer]))
 
 
 def test_members_without_a_write_are_neither_chosen_nor_rivals():
     empty = [survivor(name, 1, name, term=9, has_no_write=True) for name in "bcd"]
-    assert not rivals_of(empty[0], empty, {})
-    assert best_source([*empty, survivor("m", 10)], []).name == "m"
+    assert not rivals_of(empty[0], copies_of(*empty), {})
+    assert best_source(copies_of(*empty, survivor("m", 10))).name == "m"
 
 
 def test_the_logs_show_a_second_history_that_a_compaction_hides():
@@ -63,4 +61,4 @@ def test_the_logs_show_a_second_history_that_a_compaction_hides():
 
     chosen, behind, other = with_entry("a", 20, 1), with_entry("b", 10, 1), with_entry("c", 10, 2)
     logs = dict.fromkeys("bc", LogEnd(2, 10, True))
-    assert rivals_of(chosen, [chosen, behind, other], logs) == [other]
+    assert rivals_of(chosen, copies_of(chosen, behind, other), logs) == [other]

@@ -9,6 +9,7 @@ from etcdpilot.model.reports.kept_copies import SET_ASIDE, short_name
 from etcdpilot.model.reports.undo_events import EventKind, events_of
 from etcdpilot.model.reports.way_back import as_events
 from etcdpilot.model.state.restore_record import GivenUpCopy
+from tests.unit.data_copies import changed
 from tests.unit.kept_copies import kept_copy
 
 NOON = datetime(2026, 3, 14, 12, tzinfo=UTC)
@@ -17,7 +18,7 @@ NOON = datetime(2026, 3, 14, 12, tzinfo=UTC)
 def kept(member, minute=0, revision=9, cluster_id="old", reason=SET_ASIDE, **changes):
     path, time = f"/data.aside-{minute}", NOON + timedelta(minutes=minute)
     copy = kept_copy(member, path, "", reason, time=time, revision=revision, cluster_id=cluster_id)
-    return replace(copy, **changes)
+    return changed(copy, **changes)
 
 
 def recorded(*sides):

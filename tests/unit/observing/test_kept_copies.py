@@ -129,7 +129,11 @@ def test_a_copy_is_listed_once_and_fetched_with_its_wal(tmp_path, script, path, 
     site = site_in(tmp_path, script, wal)
     before = {each: each.stat().st_ctime_ns for each in tmp_path.rglob("*")}
     (copy,) = listed(site)
-    assert (copy.name, copy.revision, copy.is_estimate) == (f"a:{tmp_path}/{path}", 6, False)
+    assert (copy.name, copy.revision, copy.content.is_estimate) == (
+        f"a:{tmp_path}/{path}",
+        6,
+        False,
+    )
     assert not {site.place.snap, site.place.wal, site.place.data}.intersection(copy.kept.parts)
     assert fetched_revision(site, copy.name) == 6
     assert {each: each.stat().st_ctime_ns for each in tmp_path.rglob("*")} == before
@@ -165,7 +169,7 @@ def test_only_requests_that_change_keys_raise_the_revision(tmp_path):
     deletions = [{"delete": {"key": key}} for key in (b"k1", b"k1", b"missing")]
     write_data(tmp_path / "etcd.old", [update(9), update(2), update(2), *deletions])
     (copy,) = listed(site := site_in(tmp_path))
-    assert (copy.revision, copy.is_estimate) == (6, False)
+    assert (copy.revision, copy.content.is_estimate) == (6, False)
     assert fetched_revision(site, copy.name) == 6
 
 
@@ -174,11 +178,11 @@ def test_an_estimate_goes_no_further_than_a_survivor_with_the_same_log(tmp_path,
     for folder, key in (("etcd.old", b"missing"), ("etcd", deleted)):
         write_data(tmp_path / folder, [{"delete": {"key": key}}], keys=3000)
     (copy,) = listed(site_in(tmp_path))
-    assert (copy.revision, copy.is_estimate) == (3002, True)
+    assert (copy.revision, copy.content.is_estimate) == (3002, True)
     (wal,) = tmp_path.glob("etcd/member/wal/*")
-    survivor = Mock(is_exact=True, index=3001, source=Mock(revision=3001))
-    survivor.copy.log.marks = summary_of(intact_records(wal.read_bytes())).marks
-    assert LossSurvey(copy.time, survivors=[survivor]).revision_of(copy) == revision
+    survivor = Mock(salvaged=Mock(is_exact=True, index=3001, revision=3001))
+    survivor.log.marks = summary_of(intact_records(wal.read_bytes())).marks
+    assert LossSurvey(copy.storage.time, survivors=[survivor]).revision_of(copy) == revision
 
 
 def test_a_list_reads_only_the_ends_of_large_files(tmp_path):
@@ -202,7 +206,7 @@ def test_a_value_of_zeros_is_not_taken_for_the_end_of_the_wal(tmp_path):
 def test_a_damaged_copy_is_listed_with_its_problem(tmp_path, damage):
     write_data(tmp_path / "etcd.old")
     (copy,) = listed(site_in(tmp_path, f"{damage} etcd.old/member/snap/db"))
-    assert copy.revision is None and "database" in copy.problem and copy.size
+    assert copy.revision is None and "database" in copy.storage.problem and copy.storage.size
 
 
 def test_a_name_outlasts_a_restore_and_a_wrong_one_shows_the_others(tmp_path):

@@ -11,11 +11,9 @@ from etcdpilot.model.etcd.comparison import HashOfPresentKeys, LastRevision, dif
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.reports.copies import (
     CopyKind,
-    DataCopy,
     as_shown,
     consent_covers,
     judged,
-    may_set_aside,
 )
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import Damage, DataReport, MemberLocation, StartFault
@@ -33,6 +31,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.observing.starts.data_damage import WalReading
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks.copies import AffectedMembers
+from tests.unit.data_copies import changed, copies_of, data_copy
 
 CONTAINS, DIFFERS, UNKNOWN = Relation
 MEMBERS = tuple(MemberEntry(int(name, 16), name, (), (), False) for name in "abc")
@@ -43,7 +42,9 @@ def member(name, requests, *, first=1, term=2, **more):
     marks = {at: EntryMark(2, ord(x)) for at, x in enumerate(requests, 1) if at >= first}
     log = RaftLog(term, len(requests), len(requests), marks)
     place = MemberLocation(name, {}, f"/{name}", LogSource())
-    return DataCopy(name, "c1", name, MEMBERS, len(requests), place=place, log=log, **more)
+    return data_copy(
+        name, "c1", name, MEMBERS, revision=len(requests), place=place, log=log, **more
+    )
 
 
 def serving(name, requests, **more):
@@ -55,7 +56,8 @@ def returned(name, **more):
 
 
 def fates(*copies):
-    return [each.fate for each in judged(copies)]
+    copies = judged(copies_of(*copies))
+    return list(map(copies.fate, copies))
 
 
 def plan_with(*steps, down="c"):
@@ -123,8 +125,8 @@ def test_one_member_with_a_later_term_would_overwrite_it():
 def test_an_unread_voter_could_complete_a_quorum_that_lacks_its_writes():
     behind, ahead = member("a", "p"), member("b", "pqr")
     assert fates(behind, ahead) == [CONTAINS, UNKNOWN]
-    assert fates(behind, replace(ahead, runs=True))[1] is CONTAINS
-    assert fates(behind, ahead, DataCopy("c", "", has_no_write=True))[1] is CONTAINS
+    assert fates(behind, changed(ahead, runs=True))[1] is CONTAINS
+    assert fates(behind, ahead, data_copy("c", "", has_no_write=True))[1] is CONTAINS
 
 
 def test_running_members_that_were_read_one_after_the_other_do_not_differ():
@@ -135,8 +137,8 @@ def test_running_members_that_were_read_one_after_the_other_do_not_differ():
 
 
 def test_only_data_of_the_serving_lineage_is_set_aside_without_a_comparison():
-    copies = judged([serving("a", "pqrs", first=2), member("b", "p"), DataCopy("c", "")])
-    assert [may_set_aside(each, copies) for each in copies[1:]] == [True, False]
+    copies = judged(copies_of(serving("a", "pqrs", first=2), member("b", "p"), data_copy("c", "")))
+    assert list(map(copies.may_set_aside, copies))[1:] == [True, False]
 
 
 def test_a_plan_affects_the_members_that_were_down():
@@ -159,14 +161,14 @@ def test_a_replacement_starts_no_old_data():
 
 
 def test_data_that_could_not_be_compared_is_copied_before_its_start():
-    copies = judged([serving("a", "pqrs", first=2), member("c", "p")])
+    copies = judged(copies_of(serving("a", "pqrs", first=2), member("c", "p")))
     plan = plan_with(StartMembers(("c",)))
     kept = checks.with_copies_kept(plan, checks.affected_members(plan, ()), copies, NO_CONSENT)
     assert [type(each.step) for each in kept.steps] == [KeepCopy, StartMembers]
 
 
 def test_consent_allows_a_replacement_of_data_that_differs_but_no_start():
-    copies = judged([serving("a", "pqrs"), serving("b", "pqrs"), member("c", "pX")])
+    copies = judged(copies_of(serving("a", "pqrs"), serving("b", "pqrs"), member("c", "pX")))
     start, leave = (
         AffectedMembers(starting=frozenset("c")),
         AffectedMembers(set_aside=frozenset("c")),
@@ -183,12 +185,12 @@ def test_an_answer_does_not_cover_later_writes():
     shown = member("c", "xyz")
     consent = Consent(("a",), (as_shown(shown),))
     assert consent_covers(consent, [shown])
-    assert not consent_covers(consent, [replace(shown, revision=4)])
+    assert not consent_covers(consent, [changed(shown, revision=4)])
     assert not consent_covers(consent, [replace(shown, name="b")])
 
 
 @pytest.mark.parametrize(
-    "shown", [member("c", "xyz"), DataCopy("c", "c1", revision=3, raft_index=3)]
+    "shown", [member("c", "xyz"), data_copy("c", "c1", revision=3, raft_index=3)]
 )
 def test_an_answer_covers_later_entries_only_if_they_change_no_data(shown):
     consent = Consent(("a",), (as_shown(shown),))
@@ -198,9 +200,9 @@ def test_an_answer_covers_later_entries_only_if_they_change_no_data(shown):
 
 def test_returned_members_are_given_up_only_if_their_restore_has_settled_their_writes():
     leave = AffectedMembers(set_aside=frozenset("bc"))
-    later = judged([serving("a", "p"), returned("b"), returned("c", is_settled=True)])
+    later = judged(copies_of(serving("a", "p"), returned("b"), returned("c", is_settled=True)))
     assert names(checks.open_choice(leave, later)) == ["a", "b"]
-    settled = judged([serving("a", "p"), returned("b", is_settled=True)])
+    settled = judged(copies_of(serving("a", "p"), returned("b", is_settled=True)))
     assert not checks.open_choice(leave, settled)
 
 
@@ -214,14 +216,14 @@ def test_a_returned_majority_is_compared_again_after_its_stop():
 
 def test_a_start_without_a_quorum_also_endangers_the_member_that_waits_for_it():
     older = [member(name, "pXYZW", first=5, term=3) for name in "ab"]
-    copies = judged([*older, member("c", "pqr", runs=True)])
+    copies = judged(copies_of(*older, member("c", "pqr", runs=True)))
     plan = plan_with(StartMembers(("a", "b")), down="abc")
     kept = checks.with_copies_kept(plan, checks.affected_members(plan, ()), copies, NO_CONSENT)
     assert [x.step.member for x in kept.steps if isinstance(x.step, KeepCopy)] == ["c"]
 
 
 def test_the_history_that_has_all_writes_is_offered_first():
-    copies = judged([member("a", "p"), member("b", "pq"), member("c", "pqr")])
+    copies = judged(copies_of(member("a", "p"), member("b", "pq"), member("c", "pqr")))
     assert names(checks.open_choice(AffectedMembers(starting=frozenset("abc")), copies)) == [
         "c",
         "ab",
@@ -234,16 +236,16 @@ def test_a_damaged_member_is_not_outvoted_while_its_wal_has_the_only_copy():
 
 
 @pytest.mark.parametrize(
-    "obscure", [member("b", "pqs", term=3, is_damaged=True), DataCopy("b", "")]
+    "obscure", [member("b", "pqs", term=3, is_damaged=True), data_copy("b", "")]
 )
 def test_a_copy_that_cannot_be_compared_unites_no_histories(obscure):
-    copies = judged([member("a", "pqs", term=3), obscure, member("c", "pqr")])
+    copies = judged(copies_of(member("a", "pqs", term=3), obscure, member("c", "pqr")))
     histories = checks.open_choice(AffectedMembers(starting=frozenset("abc")), copies)
     assert [each[0].name for each in histories] == ["a", "c"]
 
 
 def test_one_member_with_a_later_term_makes_two_histories():
-    copies = judged([member("a", "pq", term=3), member("c", "pqr")])
+    copies = judged(copies_of(member("a", "pq", term=3), member("c", "pqr")))
     assert len(checks.open_choice(AffectedMembers(starting=frozenset("ac")), copies)) == 2
 
 
@@ -257,7 +259,7 @@ def test_one_member_with_a_later_term_makes_two_histories():
     ],
 )
 def test_a_backup_is_ahead_only_of_a_quorum_that_cannot_reach_it(highest, cluster_id, is_newer):
-    backup = DataCopy("backup", cluster_id, revision=9, kind=CopyKind.BACKUP)
+    backup = data_copy("backup", cluster_id, revision=9, kind=CopyKind.BACKUP)
     copies = [
         member(x, "pq", highest_revision=most) for x, most in zip("abc", highest, strict=True)
     ]
@@ -300,9 +302,9 @@ def test_data_has_no_write_only_if_no_client_can_have_written(data, has_no_write
 
 def test_a_member_that_stays_stopped_is_not_copied():
     older = [member(name, "pXYZW", first=5, term=3) for name in "ab"]
-    copies = judged([*older, member("c", "pqr", runs=False)])
+    copies = judged(copies_of(*older, member("c", "pqr", runs=False)))
     plan = plan_with(StartMembers(("a", "b")), down="abc")
-    assert copies[2].fate is UNKNOWN
+    assert copies.fate(copies[2]) is UNKNOWN
     assert (
         checks.with_copies_kept(plan, checks.affected_members(plan, ()), copies, NO_CONSENT) == plan
     )

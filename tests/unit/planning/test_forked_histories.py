@@ -9,13 +9,13 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpilot.libs.wal.summary import EntryMark
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import Salvaged
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.histories import histories_of
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, decide
+from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, choose
+from tests.unit.data_copies import changed, copies_of, data_copy
 
 DISKS = st.dictionaries(
     st.text("ab", min_size=1, max_size=4), st.booleans(), min_size=2, max_size=4
@@ -28,19 +28,19 @@ def copy_of(writes, is_purged):
     indexes = range(last if is_purged else 1, last + 1)
     marks = {at: EntryMark(2, int(writes[:at], 16)) for at in indexes}
     log = RaftLog(2, last, last, marks)
-    return DataCopy(writes, "c1", revision=last, log=log, fate=Relation.DIFFERS)
+    return data_copy(writes, "c1", revision=last, log=log, fate=Relation.DIFFERS)
 
 
 def copies_on(disks):
-    return [copy_of(*disk) for disk in disks.items()]
+    return copies_of(*(copy_of(*disk) for disk in disks.items()))
 
 
 def survivors_on(disks):
     members = []
     for copy in copies_on(disks):
         source = RestoreSource(copy.name, copy.name, 1, "", copy.revision, None)
-        members.append(Survivor(copy.name, False, 2, copy.revision, source, copy=copy))
-    return members
+        members.append(replace(copy, snapshot=Salvaged(source, 2, copy.revision)))
+    return copies_of(*members)
 
 
 @given(DISKS)
@@ -63,7 +63,7 @@ def test_the_writes_of_the_named_member_stay_also_if_a_diagnosis_has_united_all(
     members = survivors_on(disks)
     for name in disks:
         wish = SourceWish(name, tuple(disks), is_split=True)
-        assert decide(SourceCandidates(members, {}), wish).chosen.name.startswith(name)
+        assert choose(SourceCandidates(members, {}), wish).chosen.name.startswith(name)
 
 
 def test_members_that_are_known_to_be_merely_behind_have_one_history():
@@ -72,13 +72,13 @@ def test_members_that_are_known_to_be_merely_behind_have_one_history():
 
 
 def test_a_common_ancestor_is_not_the_first_choice():
-    ancestor = replace(copy_of("a", False), fate=Relation.CONTAINS, found_in={"aa", "ab"})
-    forks = [replace(copy_of(name, False), missing_in={"a"}) for name in ("aa", "ab")]
-    assert histories_of([ancestor, *forks])[-1] == (ancestor,)
+    ancestor = changed(copy_of("a", False), fate=Relation.CONTAINS, found_in={"aa", "ab"})
+    forks = [changed(copy_of(name, False), missing_in={"a"}) for name in ("aa", "ab")]
+    assert histories_of(copies_of(ancestor, *forks))[-1].copies == (ancestor,)
 
 
 @given(DISKS)
 @example(HIDDEN_FORK)
 def test_without_a_name_no_write_is_lost_unasked(disks):
-    decision = decide(SourceCandidates(survivors_on(disks), {}), SourceWish())
+    decision = choose(SourceCandidates(survivors_on(disks), {}), SourceWish())
     assert decision.rivals or decision.lost or all(map(decision.chosen.name.startswith, disks))

@@ -6,12 +6,12 @@ from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
 from etcdpilot.model.lost_writes import Loss, LossKind
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, decide
+from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, choose
+from tests.unit.data_copies import changed, copies_of, salvaged
 from tests.unit.tables import cases
 
 HISTORY, LOSS = Topic.HISTORY, Topic.DATA_LOSS
@@ -19,20 +19,20 @@ HISTORY, LOSS = Topic.HISTORY, Topic.DATA_LOSS
 
 def data(name, revision, cluster_id="c1", **of_copy):
     source = RestoreSource(name, name, 1, "", revision, None)
-    copy = DataCopy(name, cluster_id, revision=revision, **of_copy)
-    return Survivor(name, False, 2, revision, source, copy=copy)
+    return salvaged(name, 2, revision, source, cluster_id, **of_copy)
 
 
 def read(*members, unreadable="", **more):
-    logs = {each.name: LogEnd(2, each.index, is_certain=True) for each in members}
+    logs = {each.name: LogEnd(2, each.salvaged.index, is_certain=True) for each in members}
     logs |= dict.fromkeys(unreadable, LogEnd())
+    members = copies_of(*members, *more.get("backups", ())).only(members)
     return SourceCandidates(members, logs, voters=dict.fromkeys("abc", tuple("abc")), **more)
 
 
 A = data("a", 10, samples={"backup": Relation.CONTAINS})
 B = data("b", 20, samples={"backup": Relation.CONTAINS})
 OTHER = data("c", 15, "c2")
-BACKUP, FILE = data("backup", 30, kind=CopyKind.BACKUP), data("file", 5).source
+BACKUP, FILE = data("backup", 30, kind=CopyKind.BACKUP), data("file", 5).salvaged.source
 ONLY_A = {"member": "a", "covers_logs": True}
 
 
@@ -43,8 +43,8 @@ ONLY_A = {"member": "a", "covers_logs": True}
         "the newest member": (read(A, B), {}, "b", None),
         "a backup that continues it": (read(A, backups=[BACKUP]), {}, "backup", None),
         "only a backup": (read(backups=[BACKUP]), {}, "backup", LOSS),
-        "a newer backup that cannot be read": (read(A, stored=[BACKUP.copy]), {}, "a", LOSS),
-        "a backup of another cluster": (read(OTHER, stored=[BACKUP.copy]), {}, "c", None),
+        "a newer backup that cannot be read": (read(A, stored=[BACKUP]), {}, "a", LOSS),
+        "a backup of another cluster": (read(OTHER, stored=[BACKUP]), {}, "c", None),
         "an unreadable WAL": (read(A, unreadable="c"), {}, "a", LOSS),
         "the same beside a quorum of WALs": (read(A, B, unreadable="c"), {}, "b", None),
         "left out and unreadable": (read(A, logs_left_out={"c": LogEnd()}), {}, "a", None),
@@ -54,7 +54,7 @@ ONLY_A = {"member": "a", "covers_logs": True}
         "an older member is named": (read(A, B), {"member": "a"}, "a", LOSS),
         "its name covers the others": (read(A, B), ONLY_A, "a", None),
         "but not their writes since": (read(A, B), ONLY_A | {"newer": ["b"]}, "a", LOSS),
-        "nor a newer backup": (read(A, B, stored=[BACKUP.copy]), ONLY_A, "a", LOSS),
+        "nor a newer backup": (read(A, B, stored=[BACKUP]), ONLY_A, "a", LOSS),
         "a mistyped name": (read(A, B), {"member": "z"}, None, HISTORY),
         "two histories": (read(A, OTHER), {}, None, HISTORY),
         "two that look alike": (read(A, B), {"is_split": True}, None, HISTORY),
@@ -66,14 +66,14 @@ ONLY_A = {"member": "a", "covers_logs": True}
         "v2 keys and a backup": (read(A, backups=[BACKUP], v2_keys={"a": 1}), {}, "backup", LOSS),
         "exported v2 keys": (read(A, v2_keys={"a": 1}), {"exports_v2": True}, "a", None),
         "a needless file": (read(A), {"file": "file"}, "a", None),
-        "a file for gaps": (read(replace(A, is_exact=False)), {"file": "file"}, "file", LOSS),
+        "a file for gaps": (read(changed(A, is_exact=False)), {"file": "file"}, "file", LOSS),
         "only a file": (read(), {"file": "file"}, "file", LOSS),
         "a preferred file": (read(A), {"file": "file", "prefers_file": True}, "file", LOSS),
         "exactly this file": (read(A, OTHER), {"file": "file", "insists": True}, "file", LOSS),
     },
 )
 def test_the_source_and_its_question(candidates, wish, source, topic):
-    decision = decide(candidates, SourceWish(**wish))
+    decision = choose(candidates, SourceWish(**wish))
     if decision.takes_file:
         decision = decision.with_file(FILE)
     assert (decision.source and decision.source.name) == source
@@ -84,7 +84,7 @@ def missing(first, last, sentence="Writes are lost.", copy="b"):
     return Loss(LossKind.REVISIONS, "a", copy, ((first, last),), sentence)
 
 
-GAP, RIVAL = PlannedLoss(writes=(missing(5, 9),)), PlannedLoss(others=(OTHER.copy,))
+GAP, RIVAL = PlannedLoss(writes=(missing(5, 9),)), PlannedLoss(others=(OTHER,))
 ACCEPTING = Consent(accepts_loss=True)
 
 
@@ -117,9 +117,9 @@ def test_a_consent_covers_only_its_own_loss(loss, consent, topic):
     },
 )
 def test_a_named_member_gives_way_to_no_peer_with_another_history(in_peer, is_exact, history):
-    named = replace(data("a", 10, samples={"b": in_peer}), is_exact=is_exact)
+    named = changed(data("a", 10, samples={"b": in_peer}), is_exact=is_exact)
     peer = data("b", 20, samples={"a": Relation.DIFFERS})
-    decision = decide(read(named, peer, OTHER), SourceWish("a", ("a", "b"), is_split=True))
+    decision = choose(read(named, peer, OTHER), SourceWish("a", ("a", "b"), is_split=True))
     assert (decision.chosen.name, decision.history) == (history[-1], tuple(history))
     assert {each.name for each in decision.given_up} == set("abc") - set(history)
 
@@ -130,6 +130,6 @@ def test_naming_a_common_ancestor_chooses_neither_of_the_histories_that_continue
     shorter = data("c", 15, samples=dict.fromkeys("ab", Relation.DIFFERS))
     candidates = read(ancestor, longer, shorter)
     for name, history in {"a": "a", "b": "ab", "c": "ac"}.items():
-        decision = decide(candidates, SourceWish(name, tuple("abc"), is_split=True))
+        decision = choose(candidates, SourceWish(name, tuple("abc"), is_split=True))
         assert decision.chosen.name == name
         assert {each.name for each in decision.given_up} == set("abc") - set(history)

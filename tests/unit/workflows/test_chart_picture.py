@@ -13,7 +13,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, ManualTask
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.copies import DataCopy, judged
+from etcdpilot.model.reports.copies import judged
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
@@ -21,6 +21,7 @@ from etcdpilot.workflows.repair.foreign import chart_pods
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
+from tests.unit.data_copies import changed, copies_of, data_copy
 from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported
 from tests.unit.workflows.repair.broken_clusters import diagnosed
 
@@ -42,7 +43,7 @@ def volumes(monkeypatch):
 
 
 async def step_with(volumes, copy, *options, dry_run=False, serving=SERVING):
-    volumes.judged_copies = AsyncMock(return_value=judged((serving, copy)))
+    volumes.judged_copies = AsyncMock(return_value=judged(copies_of(serving, copy)))
     findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
     diagnosis = diagnosed(EVIDENCE, *findings)
     cluster = replace(Cluster.at(ClientConfig(())), pods=Mock(group=PodGroup("", ())))
@@ -51,27 +52,27 @@ async def step_with(volumes, copy, *options, dry_run=False, serving=SERVING):
 
 
 async def test_a_dry_run_reads_no_volume(volumes):
-    assert (await step_with(volumes, DataCopy("m2", ""), dry_run=True)).command == REPAIR
+    assert (await step_with(volumes, data_copy("m2", ""), dry_run=True)).command == REPAIR
     volumes.read.assert_not_called()
 
 
 async def test_an_empty_member_rejoins_without_a_question(volumes):
-    assert (await step_with(volumes, DataCopy("m2", "", has_no_write=True))).move == REJOIN
+    assert (await step_with(volumes, data_copy("m2", "", has_no_write=True))).move == REJOIN
 
 
 async def test_data_of_unknown_origin_needs_consent(volumes):
-    question = await step_with(volumes, DataCopy("m2", ""))
+    question = await step_with(volumes, data_copy("m2", ""))
     assert question.code == "REF-043"
     assert question.answered_by([ACCEPT_LOSS]).move == REJOIN
 
 
 async def test_the_member_that_the_user_names_is_not_discarded(volumes):
-    repair = await step_with(volumes, DataCopy("m2", ""), ("--member", "m2"), ACCEPT_LOSS)
+    repair = await step_with(volumes, data_copy("m2", ""), ("--member", "m2"), ACCEPT_LOSS)
     assert repair.move.cure is Cure.REBUILD
 
 
 async def test_only_a_name_chooses_between_the_only_copy_and_a_quorum(volumes):
-    question = await step_with(volumes, DataCopy("m2", "another", revision=9))
+    question = await step_with(volumes, data_copy("m2", "another", revision=9))
     assert question.code == "CLU-002"
     assert question.answered_by([ACCEPT_LOSS]) is None
     assert question.answered_by([("--member", "m2")]).move.cure is Cure.REBUILD
@@ -79,8 +80,8 @@ async def test_only_a_name_chooses_between_the_only_copy_and_a_quorum(volumes):
 
 
 async def test_a_quorum_without_writes_gives_way_to_the_only_copy(volumes):
-    empty = replace(SERVING, has_no_write=True)
-    repair = await step_with(volumes, DataCopy("m2", "another", revision=9), serving=empty)
+    empty = changed(SERVING, has_no_write=True)
+    repair = await step_with(volumes, data_copy("m2", "another", revision=9), serving=empty)
     assert (repair.move.cure, repair.consent.keeps) == (Cure.REBUILD, ("m2",))
 
 

@@ -17,6 +17,7 @@ from etcdpilot.hosts.processes import is_suspended
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.copies import NO_COPIES
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
@@ -107,7 +108,7 @@ async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, 
         {"a": MemberData(LocalMachine().run, place)}, Mock(), CONTAINERS, AsyncMock()
     )
     site.supervisor.stop = AsyncMock(side_effect=lambda _: holder.kill())
-    choice = Mock(**{"new.peer_urls": {"a": ()}, "survivors.usable": []})
+    choice = Mock(**{"new.peer_urls": {"a": ()}, "survivors.members": NO_COPIES})
     monkeypatch.setattr(Chooser, "choose", AsyncMock(return_value=choice))
     monkeypatch.setattr(files, "stage", AsyncMock(side_effect=EOFError))
     run = unattended()

@@ -13,7 +13,6 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask, Means, Topic
 from etcdpilot.model.repair_picture import Cure
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.locks import LOOK_FIRST
 from etcdpilot.workflows.context.cluster import Cluster
@@ -23,6 +22,7 @@ from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_st
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
+from tests.unit.data_copies import data_copy
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member, start_of
 from tests.unit.start_evidence import BAD_WAL, EMPTY, LINES, all_down, one_down
@@ -51,7 +51,7 @@ async def steps_for(evidence, count=1):
 
 async def test_an_unknown_crash_gets_one_start_and_one_rejoin(installed):
     crash = start_of(installed[1], LINES["CLU-038"])
-    copies = (DataCopy("m2", "c1", fate=Relation.CONTAINS),)
+    copies = (data_copy("m2", "c1", fate=Relation.CONTAINS),)
     start, rejoin, task = await steps_for(one_down(crash, installed=installed, copies=copies), 3)
     assert [type(x) for x in (*start.remedy.edits, *rejoin.remedy.edits)] == [ServiceEdit, Rejoin]
     assert isinstance(task, ManualTask)

@@ -8,8 +8,8 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.workflows.context.inventory import Inventory
+from tests.unit.data_copies import data_copy
 from tests.unit.kept_copies import kept_copy
 
 
@@ -35,11 +35,11 @@ async def test_a_pair_of_copies_is_read_once_for_both_directions(tmp_path):
             return nullcontext(BackupInput(tmp_path / name, name))
 
         write_database(tmp_path / name, keys)
-        inventory.add(DataCopy(name, ""), opener)
+        inventory.add(data_copy(name, ""), opener)
 
     add("old", 3)
     add("new", 5)
-    inventory.add(DataCopy("unread", ""))
+    inventory.add(data_copy("unread", ""))
     deadline = asyncio.get_running_loop().time() + 600
     back = (await inventory.differences("new", "old", deadline)).value
     forth = (await inventory.differences("old", "new", deadline)).value

@@ -20,6 +20,7 @@ from etcdpilot.libs.salvage.new_member import raft_files
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.copies import NO_COPIES
 from etcdpilot.model.reports.disk_fillers import PRUNE
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.restore_record import Programs
@@ -121,7 +122,7 @@ class Site:
         new = NewCluster(snapshot, self.root / "db", 7, URLS, digest=snapshot.read_text())
         if self.called("read") == "b":
             await Disks(self.site().members, "", PRUNE).require_room_for(new)
-        return Choice(Mock(usable=[], v2_keys={}), new, (), (), Programs())
+        return Choice(Mock(members=NO_COPIES, v2_keys={}), new, (), (), Programs())
 
     def site(self, rules=CONTAINERS, **options):
         places = (MemberLocation(x, options, str(self.root / x), LogSource()) for x in "abc")

@@ -29,9 +29,9 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance
+from etcdpilot.model.reports.copies import Salvaged
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.survivors import (
-    Survivor,
     loses_least,
     losses,
     may_be_base,
@@ -74,6 +74,7 @@ from tests.support.doubles.scenario import Scenario
 from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.support.states import writing
 from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
+from tests.unit.data_copies import changed, salvaged
 from tests.unit.doctor_evidence import NOTHING_TO_DO
 from tests.unit.workflows.sample_restore import SOURCE, restore_of
 
@@ -470,9 +471,9 @@ def test_members_with_a_dot_in_their_names_give_separate_snapshots(tmp_path: Pat
 async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapshot(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    copied = Survivor("a", True, 2, 9, SOURCE, "its log is missing")
+    copied = salvaged("a", 2, 9, SOURCE, runs=True)
     from_copy = AsyncMock(side_effect=[copied, ClusterFailed("The disk is full.")])
-    from_snapshot = AsyncMock(side_effect=[replace(copied, index=10), replace(copied, name="b")])
+    from_snapshot = AsyncMock(side_effect=[changed(copied, index=10), changed(copied, name="b")])
     monkeypatch.setattr(SurvivorCollector, "from_copy", from_copy)
     monkeypatch.setattr(SurvivorCollector, "from_snapshot", from_snapshot)
     nothing: Any = None
@@ -480,50 +481,50 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     found = SurvivorCollector(("a", "b"), (), nothing, state, RevisionFloor())
     async for _ in found.gather():
         pass
-    assert [(each.name, each.index) for each in found.usable] == [("a", 10), ("b", 9)]
+    assert [(each.name, each.salvaged.index) for each in found.usable] == [("a", 10), ("b", 9)]
     assert not found.failures
 
 
 def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -> None:
-    sound = Survivor("a", False, 2, 100, replace(SOURCE, revision=100))
-    newer = Survivor("b", False, 2, 150, replace(SOURCE, revision=150), is_exact=False)
-    assert loses_least((sound, replace(newer, lost=((10, 19),)))).name == "b"
-    assert loses_least((replace(newer, lost=((10, 59),)), sound)).name == "a"
-    assert loses_least((sound, replace(sound, name="b", doubtful=21))).name == "a"
-    assert len(list(losses(replace(newer, lost=((10, 19),)), {}))) == 2
+    sound = salvaged("a", 2, 100, replace(SOURCE, revision=100))
+    newer = salvaged("b", 2, 150, replace(SOURCE, revision=150), is_exact=False)
+    assert loses_least((sound, changed(newer, lost=((10, 19),)))).name == "b"
+    assert loses_least((changed(newer, lost=((10, 59),)), sound)).name == "a"
+    assert loses_least((sound, changed(sound, name="b", doubtful=21))).name == "a"
+    assert len(list(losses(changed(newer, lost=((10, 19),)), {}))) == 2
 
 
 def test_revisions_that_were_never_acknowledged_do_not_make_up_for_gaps() -> None:
-    sound = Survivor("a", False, 3, 100, replace(SOURCE, revision=90))
+    sound = salvaged("a", 3, 100, replace(SOURCE, revision=90))
     longer = replace(SOURCE, revision=140)
-    cut_off = Survivor("b", False, 2, 150, longer, is_exact=False, is_committed=False)
-    assert loses_least((sound, replace(cut_off, lost=((10, 19),)))) is sound
-    assert loses_least((replace(sound, is_exact=False), cut_off)).name == "a"
+    cut_off = salvaged("b", 2, 150, longer, is_exact=False, uncommitted=1)
+    assert loses_least((sound, changed(cut_off, lost=((10, 19),)))) is sound
+    assert loses_least((changed(sound, is_exact=False), cut_off)).name == "a"
     assert (
-        loses_least((replace(sound, is_exact=False), replace(cut_off, is_exact=True))).name == "a"
+        loses_least((changed(sound, is_exact=False), changed(cut_off, is_exact=True))).name == "a"
     )
-    assert loses_least((sound, replace(cut_off, term=3, index=100))) is sound
-    assert loses_least((replace(sound, is_exact=False, lost=((2, 90),)), cut_off)) is cut_off
+    assert loses_least((sound, changed(cut_off, term=3, index=100))) is sound
+    assert loses_least((changed(sound, is_exact=False, lost=((2, 90),)), cut_off)) is cut_off
 
 
 def test_an_unreadable_log_hides_no_write_if_those_of_a_majority_can_be_read() -> None:
-    chosen, whole = Survivor("a", False, 2, 9, SOURCE), LogEnd(2, 9, True)
+    chosen, whole = salvaged("a", 2, 9, SOURCE), LogEnd(2, 9, True)
     logs = {"a": whole, "b": whole, "c": LogEnd()}
     assert not list(losses(chosen, logs, "abc"))
     assert list(losses(chosen, logs, "acd")) and list(losses(chosen, logs, "abcde"))
 
 
 def test_entries_that_a_later_leader_may_have_replaced_are_no_base() -> None:
-    cut_off = Survivor("a", False, 2, 9, SOURCE, is_committed=False)
+    cut_off = Salvaged(SOURCE, 2, 9, uncommitted=1)
     assert may_be_base(cut_off, LogEnd(2, 20)) and not may_be_base(cut_off, LogEnd(3, 20))
-    assert may_be_base(replace(cut_off, is_committed=True), LogEnd(3, 20))
+    assert may_be_base(replace(cut_off, uncommitted=0), LogEnd(3, 20))
 
 
 def test_survivors_are_compared_by_index_if_a_database_does_not_tell_its_term() -> None:
     """As with etcd 3.4, if a log cannot be applied."""
-    old, new = Survivor("a", False, 3, 9, SOURCE), Survivor("b", True, 0, 20, SOURCE)
+    old, new = salvaged("a", 3, 9, SOURCE), salvaged("b", 0, 20, SOURCE, runs=True)
     assert most_advanced((old, new)) is new
-    assert most_advanced((old, replace(new, term=2))) is old
+    assert most_advanced((old, changed(new, term=2))) is old
 
 
 async def test_leases_that_end_during_a_drill_are_not_missing(

@@ -8,12 +8,12 @@ from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.workflows.backup.survivor_evidence import compare_writes
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from tests.unit.data_copies import salvaged
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
@@ -38,10 +38,9 @@ def with_changes(path, changes, users=1, compacted=0, **evidence):
     write_snapshot(path, {b"key": records, b"meta": meta, b"auth": auth})
     revision = len(changes) + 1
     source = RestoreSource(str(path), path.name, 0, "", revision, None)
-    copy = DataCopy(path.name, "c1", revision=revision, **evidence)
     with BoltFile.open(path) as database:
         writes = newest_writes(database)
-    return Survivor(path.name, False, 2, revision, source, copy=copy, writes=writes)
+    return salvaged(path.name, 2, revision, source, "c1", writes=writes, **evidence)
 
 
 @pytest.mark.parametrize(

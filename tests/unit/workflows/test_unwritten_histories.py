@@ -12,16 +12,16 @@ from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.foreign.foreign_next_step import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Chooser
+from tests.unit.data_copies import data_copy
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
 
-WRITTEN, EMPTY = DataCopy("old", "1", revision=9), DataCopy("new", "1", has_no_write=True)
+WRITTEN, EMPTY = data_copy("old", "1", revision=9), data_copy("new", "1", has_no_write=True)
 
 
 WRITES = {
@@ -45,8 +45,8 @@ def presumed_choice():
 @pytest.mark.parametrize(
     ("other", "options", "cure"),
     [
-        pytest.param((DataCopy("new", "1"),), [], Cure.REBUILD, id="unread"),
-        pytest.param((EMPTY, DataCopy("c", "1", revision=2)), [], Cure.REBUILD, id="one written"),
+        pytest.param((data_copy("new", "1"),), [], Cure.REBUILD, id="unread"),
+        pytest.param((EMPTY, data_copy("c", "1", revision=2)), [], Cure.REBUILD, id="one written"),
         pytest.param((EMPTY,), [("--member", "new")], Cure.REBUILD, id="named"),
         pytest.param((EMPTY,), [], Cure.REJOIN, id="not read again"),
     ],

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossCause, LossReport
-from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.survivors import has_majority, loses_least, losses
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ class CopyTable:
     has_uncounted_loss: bool = False  # too few WALs are left to show all acknowledged writes
 
 
-def copy_table(collector: SurvivorCollector, used: Survivor | None) -> CopyTable:
+def copy_table(collector: SurvivorCollector, used: DataCopy | None) -> CopyTable:
     """Compare all copies with the one that the recovery uses, if that is chosen."""
     loss = collector.loss
     assert loss is not None
@@ -65,35 +66,37 @@ def copy_table(collector: SurvivorCollector, used: Survivor | None) -> CopyTable
     )
 
 
-def member_row(member: Survivor, collector: SurvivorCollector, used: Survivor | None) -> CopyRow:
+def member_row(member: DataCopy, collector: SurvivorCollector, used: DataCopy | None) -> CopyRow:
     is_given_up = member in collector.given_up.values()
     return CopyRow(
         member.name,
-        "runs" if member.running else "no answer",
-        "damaged" if member.name in collector.damaged or member.corrected_by else soundness(member),
-        member.source.revision,
+        "runs" if member.runs else "no answer",
+        "damaged"
+        if member.name in collector.damaged or member.salvaged.corrected_by
+        else soundness(member),
+        member.salvaged.revision,
         "set aside" if is_given_up else compared(member, used),
-        member.index,
-        member.certain,
-        member.doubtful,
+        member.salvaged.index,
+        member.salvaged.certain,
+        member.salvaged.doubtful,
     )
 
 
-def soundness(copy: Survivor) -> str:
+def soundness(copy: DataCopy) -> str:
     """Call a copy without known damage sound only if a checksum or another copy confirms it."""
-    return "sound" if copy.are_values_checked else "readable"
+    return "sound" if copy.salvaged.are_values_checked else "readable"
 
 
-def compared(member: Survivor, used: Survivor | None) -> str:
+def compared(member: DataCopy, used: DataCopy | None) -> str:
     """Say how the data of a member differs from the copy that is used."""
     if used is None or member is used:
         return USED if used else ""
-    both_have_logs = used.copy.kind.has_log and member.copy.kind.has_log
-    if both_have_logs and not member.copy.may_share_lineage(used.copy):
+    both_have_logs = used.kind.has_log and member.kind.has_log
+    if both_have_logs and not member.may_share_lineage(used):
         return "of another cluster"
-    if not member.is_exact:
+    if not member.salvaged.is_exact:
         return "has gaps"
-    behind = used.source.revision - member.source.revision
+    behind = used.salvaged.revision - member.salvaged.revision
     if behind >= 0:
         return f"{plural(behind, 'revision')} behind"
     if loses_least((member, used)) is used:
@@ -101,11 +104,11 @@ def compared(member: Survivor, used: Survivor | None) -> str:
     return f"{plural(-behind, 'revision')} ahead"  # the user has chosen with --member
 
 
-def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[CopyRow]:
+def backup_rows(collector: SurvivorCollector, used: DataCopy | None) -> list[CopyRow]:
     """List the stored copies, the best first. Those at the end of a long list share a row."""
     stored = collector.stored
     read = {backup.name: backup for backup in (*collector.backups, *collector.only_compared)}
-    own = stored.ranked(used.copy.cluster_id if used else collector.old.id)
+    own = stored.ranked(used.cluster_id if used else collector.old.id)
     copies = [*own, *(copy for copy in stored.ranked() if copy not in own)]
     shown = [copy for at, copy in enumerate(copies) if at < SHOWN_BACKUPS or copy.name in read]
     rows = []
@@ -115,7 +118,7 @@ def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[Cop
         elif used is None or copy.name == used.name:
             verdict = USED if used else ""
         else:
-            behind = used.source.revision - (copy.revision or 0)
+            behind = used.salvaged.revision - (copy.revision or 0)
             verdict = f"{plural(abs(behind), 'revision')} {'behind' if behind >= 0 else 'ahead'}"
         data = soundness(read[copy.name]) if copy.name in read else "not read"
         rows.append(CopyRow(copy.name, "stored", data, copy.revision, verdict))
@@ -134,18 +137,26 @@ def kept_rows(loss: LossReport, listed: set[str]) -> list[CopyRow]:
 
 
 def warnings_about(
-    members: list[Survivor], collector: SurvivorCollector, used: Survivor | None
+    members: list[DataCopy], collector: SurvivorCollector, used: DataCopy | None
 ) -> list[str]:
     """Say which copies were mended, could not be read, or are given up."""
-    notes = [f"{each.name}: its log was applied to {each.base}." for each in members if each.base]
+    notes = [
+        f"{each.name}: its log was applied to {each.salvaged.base}."
+        for each in members
+        if each.salvaged.base
+    ]
     notes += collector.failures
     notes += [f"Not examined: {name}. {why}" for name, why in collector.stored.unexamined.items()]
     for path, member in collector.given_up.items():
         notes.append(f"{member.name}: its keys are not merged. They will be saved in {path}")
-    if used is not None and used.note:
-        notes.append(f"{used.name}: {used.note}")
-    if used is not None and used.source.unchecked and used.source.unchecked not in used.note:
-        notes.append(used.source.unchecked)
+    if used is not None and used.salvaged.note:
+        notes.append(f"{used.name}: {used.salvaged.note}")
+    if (
+        used is not None
+        and used.salvaged.source.unchecked
+        and used.salvaged.source.unchecked not in used.salvaged.note
+    ):
+        notes.append(used.salvaged.source.unchecked)
     return notes
 
 
@@ -155,7 +166,7 @@ def lacks_majority(collector: SurvivorCollector) -> bool:
     return bool(collector.old.id) and not has_majority(logs, collector.old.voters)
 
 
-def conclusion_about(used: Survivor, collector: SurvivorCollector) -> str:
+def conclusion_about(used: DataCopy, collector: SurvivorCollector) -> str:
     """Say that a copy has all writes, or that its loss cannot be counted. Otherwise return ""."""
     logs, voters = collector.written_logs() | collector.logs_left_out, collector.old.voters
     if has_majority(logs, voters):

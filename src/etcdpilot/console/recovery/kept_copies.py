@@ -157,7 +157,9 @@ def kept_text(kept: Inventory) -> str:
     head = ("kept since", "revision", "size", "reason", "name")
     copies = kept.newest_first()
     lines = ["Kept copies:", columns(head, map(cells_of, copies[::-1]))] if copies else []
-    lines += [clean(f"! {each.name}: {each.problem}") for each in copies if each.problem]
+    lines += [
+        clean(f"! {each.name}: {each.storage.problem}") for each in copies if each.storage.problem
+    ]
     lines += [
         clean(f"! Not searched for kept copies: {x}. {y}") for x, y in kept.unexamined.items()
     ]
@@ -165,9 +167,15 @@ def kept_text(kept: Inventory) -> str:
 
 
 def cells_of(copy: DataCopy) -> tuple[str, ...]:
-    revision = f"about {copy.revision}" if copy.is_estimate else str(copy.revision or "?")
-    used = "?" if copy.size is None else size(copy.size)
-    return time_text(copy.time) if copy.time else "?", revision, used, copy.kept.reason, copy.name
+    revision = f"about {copy.revision}" if copy.content.is_estimate else str(copy.revision or "?")
+    used = "?" if copy.storage.size is None else size(copy.storage.size)
+    return (
+        time_text(copy.storage.time) if copy.storage.time else "?",
+        revision,
+        used,
+        copy.kept.reason,
+        copy.name,
+    )
 
 
 def kept_document(kept: Inventory) -> dict[str, Any]:
@@ -178,6 +186,8 @@ def kept_document(kept: Inventory) -> dict[str, Any]:
 
 def copy_document(copy: DataCopy) -> dict[str, Any]:
     where = fields_of(copy.kept, "name", "member", "host", "path", "wal", "reason")
-    what = fields_of(copy, "time", "revision", "size", "cluster_id", "problem")
+    what = fields_of(copy, "revision", "cluster_id") | fields_of(
+        copy.storage, "time", "size", "problem"
+    )
     known = {name: None if value == "" else value for name, value in (where | what).items()}
-    return known | {"revision_is_estimate": copy.is_estimate}
+    return known | {"revision_is_estimate": copy.content.is_estimate}

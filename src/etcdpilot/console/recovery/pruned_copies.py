@@ -143,7 +143,7 @@ class PruneRequest:
 
 
 def amount_of(copies: Sequence[JudgedCopy]) -> str:
-    total = size(sum(each.copy.size or 0 for each in copies))
+    total = size(sum(each.copy.storage.size or 0 for each in copies))
     return f"{len(copies)} kept {'copy' if len(copies) == 1 else 'copies'} ({total})"
 
 

@@ -25,7 +25,7 @@ from etcdpilot.console.recovery.restores import (
 from etcdpilot.console.selecting.invocation import together
 from etcdpilot.console.selecting.options import MEANT
 from etcdpilot.console.text import clean, columns
-from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.reports.copies import DataCopy
 
 if TYPE_CHECKING:
     from etcdpilot.console.selecting.invocation import Invocation
@@ -77,7 +77,7 @@ def recover_cluster(
         if call.prints_text:
             click.echo(clean(f"… {doing}"))
 
-    def show(collector: SurvivorCollector, best: Survivor | None) -> None:
+    def show(collector: SurvivorCollector, best: DataCopy | None) -> None:
         """Print the table of the copies, unless the output is JSON."""
         if call.prints_text:
             click.echo(survivors_text(collector, best))
@@ -98,7 +98,7 @@ def recover_cluster(
         print_ending(cluster, completed_restore(cluster.state), backup_task(cluster))
 
 
-def survivors_text(collector: SurvivorCollector, used: Survivor | None) -> str:
+def survivors_text(collector: SurvivorCollector, used: DataCopy | None) -> str:
     """Say what is missing or damaged, what each copy would give, and which writes may be lost."""
     table = copy_table(collector, used)
     lines = ["", *cause_lines(table.causes)] if table.causes else []

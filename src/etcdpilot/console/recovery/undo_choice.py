@@ -34,8 +34,10 @@ def copy_to_go_back_to(
     tell(heading)
     source = event.source
     if source is None:
-        copies = [f"{x.name}: {x.problem or f'revision {x.revision}'}" for x in event.copies]
-        choices = [undo_with(x.name) for x in event.copies if not x.problem]
+        copies = [
+            f"{x.name}: {x.storage.problem or f'revision {x.revision}'}" for x in event.copies
+        ]
+        choices = [undo_with(x.name) for x in event.copies if not x.storage.problem]
         raise Refused(
             f"No copy with all writes of that data was found. The best was {event.missing}.",
             why="\n".join([*copies, unsearched_text(history)]).strip(),
@@ -46,8 +48,8 @@ def copy_to_go_back_to(
         other = source.kept.member or source.name
         tell(f"! {event.missing} was not found. {other} has the same writes.")
     for copy in event.copies:
-        if copy.problem and not event.recorded:
-            tell(f"! {copy.name} may have more writes, but {copy.problem}.")
+        if copy.storage.problem and not event.recorded:
+            tell(f"! {copy.name} may have more writes, but {copy.storage.problem}.")
     for later in history.events:
         if not later.is_open and any(event.has_copy(x.successor or "") for x in later.recorded):
             tell(f"! The cluster has gone back to this data before, {age_of(later)} ago.")
@@ -57,7 +59,9 @@ def copy_to_go_back_to(
 
 def rivals_of(copy: str, event: UndoEvent) -> list[str]:
     """Name the other members' copies of an event, with which the chosen one is compared."""
-    names = [x.name for x in event.copies if x.kept.member and not x.problem and x.revision != 1]
+    names = [
+        x.name for x in event.copies if x.kept.member and not x.storage.problem and x.revision != 1
+    ]
     return [name for name in names if name != copy] if copy in names else []
 
 

@@ -154,7 +154,7 @@ def old_files_of(member: InstalledMember) -> Iterator[DataCopy]:
             for name in sorted(member.machine.names(folder)):
                 if name.startswith(".") and ".aside-" in name and (time := time_in_name(name)):
                     place = KeptPlace(member.name, f"{folder}/{name}", member.host)
-                    yield replace(UNREAD.kept_at(place), time=time)
+                    yield UNREAD.kept_at(place).with_storage(time=time)
 
 
 def summary_of(event: UndoEvent) -> str:

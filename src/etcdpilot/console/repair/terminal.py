@@ -32,7 +32,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster import Cluster
@@ -113,7 +113,7 @@ class RepairTerminal:
             self.screen.release_held_back()
             self.screen.print_paragraph(text)
 
-    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
+    def show_copies(self, copies: SurvivorCollector, best: DataCopy | None) -> None:
         """Print how the copies of the data compare with `best`, which a rebuild would use."""
         table = copy_table(copies, best)
         self.has_uncounted_loss = table.has_uncounted_loss

@@ -30,7 +30,7 @@ from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin
 from etcdpilot.model.facts import UNDECIDED, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import Content, Copies, CopyKind, DataCopy, Process
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.histories import (
     History,
@@ -64,7 +64,7 @@ MISLED = frozenset(
 CHOOSING = ("member", "recover quorum", "recover data", "restore", "apply")
 
 
-def answering_copies(evidence: ClusterEvidence) -> list[DataCopy]:
+def answering_copies(evidence: ClusterEvidence) -> Copies:
     """Describe the data of each member that answers directly, by its status and its member list.
 
     Members with equal names are called by their URLs.
@@ -76,23 +76,26 @@ def answering_copies(evidence: ClusterEvidence) -> list[DataCopy]:
         status = member.status.value
         entries = member.listed.value if isinstance(member.listed, Known) else ()
         own_name = next((entry.name for entry in entries if entry.id == status.member_id), "")
+        process = Process(
+            url=member.url,
+            leader=status.leader if isinstance(member.read, Known) else 0,
+            raft_index=status.raft_index,
+            started=member.metrics.value.started if isinstance(member.metrics, Known) else None,
+        )
         copy = DataCopy(
             member.name if evidence.managed else own_name or member.name,
             as_hex(status.cluster_id),
             as_hex(status.member_id),
             entries,
-            status.revision,
-            url=member.url,
-            leader=status.leader if isinstance(member.read, Known) else 0,
-            raft_index=status.raft_index,
-            started=member.metrics.value.started if isinstance(member.metrics, Known) else None,
+            content=Content(status.revision),
+            process=process,
         )
         copies.append(copy)
     times = Counter(copy.name for copy in copies)
     for index, copy in enumerate(copies):
         if times[copy.name] > 1:
             copies[index] = replace(copy, name=copy.url)
-    return copies
+    return Copies(tuple(copies))
 
 
 def with_histories(earlier: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -330,11 +333,11 @@ def steps_to_give_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
             )
         )
     task = f"rename the data of {copy.name}:"
-    if copy.stop:
+    if copy.process.stop:
         task = f"stop {copy.name}, and rename its data:"
     return Remedy(
         f"On {place.host or 'this machine'}, {task}",
-        copy.stop,
+        copy.process.stop,
         *(setting_aside(folder, evidence.now) for folder in place.folders),
     )
 

@@ -221,7 +221,11 @@ def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
     when = ""
     if origin:
         when = f" at {time_text(datetime.fromtimestamp(origin.began, UTC))}"
-    has = f"has revision {copy.revision}" if copy.revision else f"was not read: {copy.problem}"
+    has = (
+        f"has revision {copy.revision}"
+        if copy.revision
+        else f"was not read: {copy.storage.problem}"
+    )
     what = f"The cluster started empty{when}, beside older data. {copy.name} {has}."
     why = f"Clients get only what was written since. It is now at revision {present_revision(evidence)}."
     if best.has_same_origin:

@@ -156,7 +156,8 @@ def replacement(member: MemberView, evidence: ClusterEvidence) -> Fix:
 
 
 def others_have_its_writes(member: MemberView, evidence: ClusterEvidence) -> bool:
-    return any(each.found_in for each in evidence.copies if each.place == member.location)
+    own = (each for each in evidence.copies if each.place == member.location)
+    return any(evidence.copies.of(each).found_in for each in own)
 
 
 def what_the_others_have(member: MemberView, evidence: ClusterEvidence) -> str:

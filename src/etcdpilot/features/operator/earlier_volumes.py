@@ -11,7 +11,7 @@ from etcdpilot.kube.interface import CLAIM, POD
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.copies import DataCopy, compare
+from etcdpilot.model.reports.copies import NO_COPIES, DataCopy
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, kept_name
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState, pod_name
@@ -99,7 +99,9 @@ async def newest_volume(name: ResourceName, cluster: Cluster, claims: Sequence[C
         newest = max(complete, key=lambda copy: copy.log.last)
         await require_no_newer_backup(name, cluster, newest)
         return newest.name
-    ranked = sorted(copies, key=lambda copy: (not copy.is_damaged, copy.log.last), reverse=True)
+    ranked = sorted(
+        copies, key=lambda copy: (not copy.storage.is_damaged, copy.log.last), reverse=True
+    )
     best = ranked[0].name if ranked else copy_name(claims[0])
     raise Refused(
         "It is unknown which volume has all acknowledged writes.",
@@ -119,7 +121,7 @@ async def require_no_newer_backup(name: ResourceName, cluster: Cluster, volume: 
     if survey.stores:
         newest = NewestData.of(*await chains_without_state(survey.stores, name.name).own())
         _, revision = max(newest.saved_to, newest.recorded_to)
-        if revision > (volume.highest_revision or 0):
+        if revision > (volume.content.highest_revision or 0):
             reasons.append(f"The backups have revision {revision}, and it has {volume.revision}.")
     if reasons:
         raise Refused(
@@ -148,10 +150,10 @@ async def read_volume(context: ClusterContext, claim: Claim) -> Known[DataCopy] 
 
 
 def lacks_no_write(copy: DataCopy, copies: Sequence[DataCopy]) -> bool:
-    relations = (compare(copy, other) for other in copies if other is not copy)
-    return not copy.is_damaged and Relation.DIFFERS not in relations
+    relations = (NO_COPIES.compare(copy, other) for other in copies if other is not copy)
+    return not copy.storage.is_damaged and Relation.DIFFERS not in relations
 
 
 def summary_of(copy: DataCopy) -> str:
-    damage = ", and is damaged" if copy.is_damaged else ""
+    damage = ", and is damaged" if copy.storage.is_damaged else ""
     return f"{copy.name} has raft index {copy.log.last}{damage}."

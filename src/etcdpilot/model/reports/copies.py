@@ -1,17 +1,18 @@
 """Describes the copies of a cluster's data, and decides whether one has the writes of another.
 
-Every command that starts, fills or gives up a copy, or builds a cluster from one, asks `compare`.
+A `DataCopy` holds what was read. What a comparison has shown is in the relations of `Copies`. Every
+command that starts, fills or gives up a copy, or builds a cluster from one, asks `Copies.compare`.
 """
 
 from __future__ import annotations
 
 __lazy_modules__ = ["etcdpilot.model.reports.starts"]
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from copy import replace
 from datetime import datetime
 from enum import Enum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct, field
 
@@ -25,7 +26,9 @@ from etcdpilot.model.reports.starts import DataReport, MemberLocation
 from etcdpilot.model.state.member_state import majority
 
 if TYPE_CHECKING:
+    from etcdpilot.libs.key_value import KeyValue
     from etcdpilot.libs.wal.summary import EntryMark
+    from etcdpilot.model.state.restore_record import RestoreSource
 
 
 class CopyKind(Enum):
@@ -43,80 +46,180 @@ class CopyKind(Enum):
         return self in (CopyKind.MEMBER, CopyKind.RETURNED)
 
 
+class Content(Struct, frozen=True):
+    """Says how far the keys, users and roles of a copy go."""
+
+    revision: int | None = None
+    keys: int | None = None
+    has_no_write: bool = False
+    highest_revision: int | None = None  # that a stopped member can reach with its WAL
+    has_auth: bool = False  # its files show that authentication is enabled
+    auth_revision: int | None = None
+    is_estimate: bool = False  # the revision depends on keys that were not read
+    last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
+
+
+class Process(Struct, frozen=True):
+    """Describes the etcd that uses a copy, by its own answers and by its host."""
+
+    runs: bool = False
+    url: str = ""  # empty if only its files were read
+    leader: int = 0  # only if it has a quorum
+    raft_index: int = 0  # by its own answer
+    started: float | None = None
+    is_detached: bool = False  # it runs on other files: they were deleted or moved
+    stop: Command | None = None
+
+
+class Storage(Struct, frozen=True):
+    """Describes the files of a copy: where they lie, their age and size, and their faults."""
+
+    time: datetime | None = None  # when it was saved, set aside, or last written
+    is_time_of_file: bool = False  # nothing tells when this snapshot was taken
+    size: int | None = None  # in bytes
+    reference: str = ""  # the name that `backup diff` takes for a backup or a kept copy
+    host: str = ""  # of a snapshot that a member has saved
+    kept: KeptPlace = NOT_KEPT
+    is_damaged: bool = False
+    problem: str = ""  # why it could not be read
+
+
+class Salvaged(Struct, frozen=True):
+    """Is the verified snapshot that was made of a copy, and what that salvage has lost.
+
+    `term` and `index` are those of its last raft entry. If only the database could be read, the
+    term may be 0: etcd 3.4 does not store it.
+    """
+
+    source: RestoreSource
+    term: int
+    index: int
+    note: str = ""
+    is_exact: bool = True  # the cluster once had exactly these keys
+    certain: int | None = None  # keys; None if they were not counted
+    doubtful: int = 0
+    lost: tuple[tuple[int, int], ...] = ()  # ranges of revisions, with both ends
+    base: str = ""  # what has filled the gaps of its own data
+    uncommitted: int = 0  # how many of its last entries have no commit mark
+    are_values_checked: bool = True  # by a checksum, the WAL, or another copy
+    corrected_by: str = ""  # the copy whose records have replaced damaged ones
+    writes: tuple[KeyValue, ...] = ()  # its newest committed ones, digested
+
+    @property
+    def revision(self) -> int:
+        return self.source.revision
+
+    @property
+    def committed_revision(self) -> int:
+        """Return a revision that is known to be committed. An entry makes at most one."""
+        return max(1, self.revision - self.uncommitted)
+
+    @property
+    def revisions_kept(self) -> int:
+        """Return how many revisions this data has: its last one, minus those that are lost."""
+        return self.revision - sum(last - first + 1 for first, last in self.lost)
+
+
 class DataCopy(Struct, frozen=True):
     """Describes any copy of the data, as far as it was read. None and "" mean not known.
 
-    A listing gives its name, time and size. A manifest, a member's answer or the head of a database
-    adds the IDs and the revision, and the WAL adds the log.
+    A listing gives its name and `storage`. A manifest, a member's answer or the head of a database
+    adds the IDs and the `content`, and the WAL adds the `log`. Only a recovery or a rebuild reads
+    all of it, which gives its `snapshot`.
     """
 
     name: str
     cluster_id: str
     member_id: str = ""
     members: tuple[MemberEntry, ...] = ()
-    revision: int | None = None
-    keys: int | None = None
-    url: str = ""  # empty if only its files were read
-    leader: int = 0  # only if it has a quorum
-    raft_index: int = 0  # by its own answer
-    started: float | None = None  # of its process
-    place: MemberLocation | None = None
-    stop: Command | None = None
     kind: CopyKind = CopyKind.MEMBER
+    content: Content = Content()
     log: RaftLog = NO_LOG
-    runs: bool = False
-    highest_revision: int | None = None  # that a stopped member can reach with its WAL
-    is_damaged: bool = False
-    is_detached: bool = False  # its member runs on other files: they were deleted or moved
-    has_no_write: bool = False
-    has_auth: bool = False  # its files show that authentication is enabled
-    is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
-    time: datetime | None = None  # when it was saved, set aside, or last written
-    size: int | None = None  # in bytes
-    kept: KeptPlace = NOT_KEPT
-    reference: str = ""  # the name that `backup diff` takes for a backup or a kept copy
-    note: str = ""  # for a table of copies
-    problem: str = ""  # why it could not be read
-    auth_revision: int | None = None
-    is_estimate: bool = False  # the revision depends on keys that were not read
-    last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
-    # What a search for its newest keys has shown, by the name of the copy that was searched.
-    samples: Mapping[str, Relation] = field(default_factory=dict)
-    lack_its_puts: frozenset[str] = frozenset()  # those that never had the next keys of its WAL
-    # The results of `judged`.
-    missing_in: frozenset[str] = frozenset()  # the members that lack writes of it
-    found_in: frozenset[str] = frozenset()  # the members that have all of them
-    fate: Relation = Relation.UNKNOWN  # whether the cluster has its writes once the members run
+    process: Process = Process()
+    place: MemberLocation | None = None
+    storage: Storage = Storage()
+    snapshot: Salvaged | None = None
+
+    @property
+    def key(self) -> CopyKey:
+        """Tell it from the other copies. A name does not: members of two clusters may share one."""
+        where = (self.place.name, self.place.host, self.place.data) if self.place else ()
+        return self.name, self.cluster_id, self.member_id, self.url, *where
+
+    @property
+    def revision(self) -> int | None:
+        return self.content.revision
+
+    @property
+    def has_no_write(self) -> bool:
+        return self.content.has_no_write
+
+    @property
+    def runs(self) -> bool:
+        return self.process.runs
+
+    @property
+    def url(self) -> str:
+        return self.process.url
+
+    @property
+    def leader(self) -> int:
+        return self.process.leader
+
+    @property
+    def kept(self) -> KeptPlace:
+        return self.storage.kept
+
+    @property
+    def salvaged(self) -> Salvaged:
+        """Return the snapshot of a copy that is known to have one."""
+        assert self.snapshot is not None, f"{self.name} was not salvaged"
+        return self.snapshot
 
     @property
     def has_keys(self) -> bool:
         """Tell whether it holds any key. If they were not counted, its revision decides."""
-        return (self.revision or 0) > 1 if self.keys is None else self.keys > 0
+        return (self.revision or 0) > 1 if self.content.keys is None else self.content.keys > 0
 
     @property
     def voter_ids(self) -> frozenset[str]:
         """Return the hex IDs of the voters in the member list of this copy."""
         return frozenset(as_hex(member.id) for member in self.members if not member.is_learner)
 
+    def with_content(self, **changes: Any) -> DataCopy:
+        return replace(self, content=replace(self.content, **changes))
+
+    def with_process(self, **changes: Any) -> DataCopy:
+        return replace(self, process=replace(self.process, **changes))
+
+    def with_storage(self, **changes: Any) -> DataCopy:
+        return replace(self, storage=replace(self.storage, **changes))
+
+    def with_snapshot(self, **changes: Any) -> DataCopy:
+        return replace(self, snapshot=replace(self.salvaged, **changes))
+
     def with_files(self, data: DataReport) -> DataCopy:
         """Return a copy with what the data directory shows. IDs and members it has told stay."""
+        content = Content(
+            data.revision or self.revision,
+            len(data.unapplied_keys) if data.keys == 0 else data.keys,
+            data.has_no_write,
+            data.revision and data.revision + max(0, data.log.last - data.applied),
+            data.has_auth,
+        )
         return replace(
-            self,
+            self.with_storage(is_damaged=bool(data.damage)),
             cluster_id=self.cluster_id or data.cluster_id,
             member_id=self.member_id or data.member_id,
             members=self.members or data.stored,
-            revision=data.revision or self.revision,
-            keys=len(data.unapplied_keys) if data.keys == 0 else data.keys,
+            content=content,
             log=data.log,
-            highest_revision=data.revision and data.revision + max(0, data.log.last - data.applied),
-            is_damaged=bool(data.damage),
-            has_no_write=data.has_no_write,
-            has_auth=data.has_auth,
         )
 
     def kept_at(self, place: KeptPlace) -> DataCopy:
         """Return it as the kept copy at this place, which gives it its name."""
-        return replace(self, name=place.name, reference=place.name, kind=CopyKind.KEPT, kept=place)
+        moved = self.with_storage(reference=place.name, kept=place)
+        return replace(moved, name=place.name, kind=CopyKind.KEPT)
 
     def may_share_lineage(self, other: DataCopy) -> bool:
         """Tell whether both may be of one cluster: their cluster IDs are equal, or one is unknown.
@@ -128,51 +231,107 @@ class DataCopy(Struct, frozen=True):
 
 UNREAD = DataCopy("", "")
 
-
-def compare(kept: DataCopy, other: DataCopy) -> Relation:
-    """Tell whether `kept` has every acknowledged write of `other`.
-
-    Any evidence of a difference counts. The logs show one that a compaction has hidden from the
-    keys. The keys show one between members that were restored from different snapshots, and so
-    share a log.
-    """
-    if other.has_no_write or other.is_settled:
-        return Relation.CONTAINS
-    if not kept.may_share_lineage(other):
-        return Relation.DIFFERS
-    by_keys = other.samples.get(kept.name, Relation.UNKNOWN)
-    evidence = {by_keys, compare_by_log(kept, other), compare_by_revision(kept, other)}
-    if Relation.DIFFERS in evidence:
-        return Relation.DIFFERS
-    if Relation.CONTAINS in evidence:
-        return Relation.CONTAINS
-    # A WAL also has the puts that etcd has rejected, so this counts only without other evidence.
-    return Relation.DIFFERS if kept.name in other.lack_its_puts else Relation.UNKNOWN
+type CopyKey = tuple[str, ...]
 
 
-def differ_both_ways(one: DataCopy, other: DataCopy) -> bool:
-    """Tell whether each has writes that the other lacks, so that neither is merely behind."""
-    return {compare(one, other), compare(other, one)} == {Relation.DIFFERS}
+class Relations(Struct, frozen=True):
+    """Says what is known of one copy's writes in the other copies, by the names of those."""
+
+    # What a search has shown.
+    samples: Mapping[str, Relation] = field(default_factory=dict)  # for its newest keys
+    lack_its_puts: frozenset[str] = frozenset()  # those that never had the next keys of its WAL
+    is_settled: bool = False  # a restore has kept its writes, or had the consent to give them up
+    # What `judged` has concluded.
+    missing_in: frozenset[str] = frozenset()  # the members that lack writes of it
+    found_in: frozenset[str] = frozenset()  # the members that have all of them
+    fate: Relation = Relation.UNKNOWN  # whether the cluster has its writes once the members run
 
 
-def may_have_forked(one: DataCopy, other: DataCopy) -> bool:
-    """Tell whether both logs were read, and nothing shows that either has the other's writes.
-
-    A WAL that begins after the end of the other one hides a fork, and so does a compaction.
-    """
-    relations = {compare(one, other), compare(other, one)}
-    were_read = bool(one.log.anchors and other.log.anchors)
-    return were_read and Relation.CONTAINS not in relations
+NOT_COMPARED = Relations()
 
 
-def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:
-    """Tell whether a judged copy may be renamed without a question, while these members serve.
+class Copies(Struct, frozen=True):
+    """Lists copies of the data, with the relations between them."""
 
-    One that cannot be compared is no loss if it is of their lineage: raft gives them its writes,
-    and it stays on its disk.
-    """
-    is_of_lineage = any(member.cluster_id == copy.cluster_id for member in serving if member.leader)
-    return copy.fate is Relation.CONTAINS or (copy.fate is Relation.UNKNOWN and is_of_lineage)
+    copies: tuple[DataCopy, ...] = ()
+    relations: Mapping[CopyKey, Relations] = field(default_factory=dict)
+
+    def __iter__(self) -> Iterator[DataCopy]:
+        return iter(self.copies)
+
+    def __len__(self) -> int:
+        return len(self.copies)
+
+    def __contains__(self, copy: object) -> bool:
+        return copy in self.copies
+
+    def __getitem__(self, index: int) -> DataCopy:
+        return self.copies[index]
+
+    def __add__(self, other: Copies) -> Copies:
+        return Copies((*self, *other), {**self.relations, **other.relations})
+
+    def only(self, copies: Iterable[DataCopy]) -> Copies:
+        """Return these of the copies, which keep their relations."""
+        return replace(self, copies=tuple(copies))
+
+    def of(self, copy: DataCopy) -> Relations:
+        """Return what is known of this copy's writes in the others."""
+        return self.relations.get(copy.key, NOT_COMPARED)
+
+    def fate(self, copy: DataCopy) -> Relation:
+        """Tell whether the running cluster will have the writes of this copy, once it is judged."""
+        return self.of(copy).fate
+
+    def has_own_writes(self, copy: DataCopy) -> bool:
+        """Tell whether this copy may have a write that anybody could miss."""
+        return not (copy.has_no_write or self.of(copy).is_settled)
+
+    def compare(self, kept: DataCopy, other: DataCopy) -> Relation:
+        """Tell whether `kept` has every acknowledged write of `other`.
+
+        Any evidence of a difference counts. The logs show one that a compaction has hidden from the
+        keys. The keys show one between members that were restored from different snapshots, and so
+        share a log.
+        """
+        if not self.has_own_writes(other):
+            return Relation.CONTAINS
+        if not kept.may_share_lineage(other):
+            return Relation.DIFFERS
+        by_keys = self.of(other).samples.get(kept.name, Relation.UNKNOWN)
+        evidence = {by_keys, compare_by_log(kept, other), compare_by_revision(kept, other)}
+        if Relation.DIFFERS in evidence:
+            return Relation.DIFFERS
+        if Relation.CONTAINS in evidence:
+            return Relation.CONTAINS
+        # A WAL also has the puts that etcd has rejected, so they count only without other evidence.
+        return Relation.DIFFERS if kept.name in self.of(other).lack_its_puts else Relation.UNKNOWN
+
+    def differ_both_ways(self, one: DataCopy, other: DataCopy) -> bool:
+        """Tell whether each has writes that the other lacks, so that neither is merely behind."""
+        return {self.compare(one, other), self.compare(other, one)} == {Relation.DIFFERS}
+
+    def may_have_forked(self, one: DataCopy, other: DataCopy) -> bool:
+        """Tell whether both logs were read, and nothing shows that either has the other's writes.
+
+        A WAL that begins after the end of the other one hides a fork, and so does a compaction.
+        """
+        relations = {self.compare(one, other), self.compare(other, one)}
+        were_read = bool(one.log.anchors and other.log.anchors)
+        return were_read and Relation.CONTAINS not in relations
+
+    def may_set_aside(self, copy: DataCopy) -> bool:
+        """Tell whether a judged copy may be renamed without a question, while these members serve.
+
+        One that cannot be compared is no loss if it is of their lineage: raft gives them its
+        writes, and it stays on its disk.
+        """
+        is_of_lineage = any(each.cluster_id == copy.cluster_id for each in self if each.leader)
+        fate = self.fate(copy)
+        return fate is Relation.CONTAINS or (fate is Relation.UNKNOWN and is_of_lineage)
+
+
+NO_COPIES = Copies()  # compares any two copies by their IDs, logs and revisions alone
 
 
 def not_compared(name: str) -> str:
@@ -187,8 +346,10 @@ def compare_by_log(kept: DataCopy, other: DataCopy) -> Relation:
     """Tell by the raft logs whether `kept` has every acknowledged write of `other`.
 
     Two running members are read at different times, so one that only seems behind gives UNKNOWN.
+    That does not excuse a salvaged one, because a cluster may be built from it.
     """
-    if kept.runs and other.runs and not kept.leader and kept.log.last < other.log.committed:
+    may_catch_up = kept.runs and other.runs and not (kept.leader or kept.snapshot)
+    if may_catch_up and kept.log.last < other.log.committed:
         return Relation.UNKNOWN
     return compare_logs(kept.log, other.log)
 
@@ -204,31 +365,29 @@ def compare_by_revision(kept: DataCopy, other: DataCopy) -> Relation:
     return Relation.DIFFERS if other.revision > kept.revision else Relation.UNKNOWN
 
 
-def judged(copies: Sequence[DataCopy]) -> tuple[DataCopy, ...]:
-    """Return the copies, each with its `fate`: whether the running cluster will have its writes."""
-    serving = [copy for copy in copies if copy.leader]
-    if serving:
-        return tuple(judge_beside_quorum(copy, serving) for copy in copies)
-    return tuple(judge_before_election(copy, copies) for copy in copies)
+def judged(copies: Copies) -> Copies:
+    """Return the copies with the `fate` of each: whether the cluster will have its writes."""
+    judge = fate_beside_quorum if any(copy.leader for copy in copies) else fate_before_election
+    return replace(copies, relations={copy.key: judge(copies, copy) for copy in copies})
 
 
-def with_relations(copy: DataCopy, others: Sequence[DataCopy]) -> DataCopy:
-    """Return the copy with the names of the others that have all its writes, or that lack some."""
-    relations = {other.name: compare(other, copy) for other in others if other is not copy}
+def compared_with(copies: Copies, copy: DataCopy, others: Iterable[DataCopy]) -> Relations:
+    """Return its relations, with the names of the others that have all its writes, or lack some."""
+    relations = {other.name: copies.compare(other, copy) for other in others if other is not copy}
     lacking = (name for name, relation in relations.items() if relation is Relation.DIFFERS)
     having = (name for name, relation in relations.items() if relation is Relation.CONTAINS)
-    return replace(copy, missing_in=frozenset(lacking), found_in=frozenset(having))
+    return replace(copies.of(copy), missing_in=frozenset(lacking), found_in=frozenset(having))
 
 
-def judge_beside_quorum(copy: DataCopy, serving: Sequence[DataCopy]) -> DataCopy:
-    """Return the copy with its `fate`: whether the members that are `serving` have its writes."""
-    copy = with_relations(copy, serving)
-    if copy.found_in or copy.leader:
-        return replace(copy, fate=Relation.CONTAINS)
-    return replace(copy, fate=Relation.DIFFERS if copy.missing_in else Relation.UNKNOWN)
+def fate_beside_quorum(copies: Copies, copy: DataCopy) -> Relations:
+    """Decide whether the members that serve have the writes of this copy."""
+    related = compared_with(copies, copy, (each for each in copies if each.leader))
+    if related.found_in or copy.leader:
+        return replace(related, fate=Relation.CONTAINS)
+    return replace(related, fate=Relation.DIFFERS if related.missing_in else Relation.UNKNOWN)
 
 
-def judge_before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
+def fate_before_election(copies: Copies, copy: DataCopy) -> Relations:
     """Decide whether each leader that the members could elect has the writes of this copy.
 
     In raft a majority has every committed entry, and no member that lacks one can win. Older disks
@@ -236,22 +395,18 @@ def judge_before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCop
     A member that is only behind is no danger, and is not noted. If unread voters could complete
     such a quorum, the fate is unknown, unless this member runs: it would have met them already.
     """
-    if copy.has_no_write or copy.is_settled:
-        return replace(copy, fate=Relation.CONTAINS)
+    if not copies.has_own_writes(copy):
+        return replace(copies.of(copy), fate=Relation.CONTAINS)
     if copy.kind is CopyKind.RETURNED:
-        return replace(copy, fate=Relation.DIFFERS)
+        return replace(copies.of(copy), fate=Relation.DIFFERS)
     others = [peer for peer in copies if peer is not copy and peer.kind is CopyKind.MEMBER]
-    unable = [
-        peer for peer in others if peer.is_damaged or (peer.has_no_write and not peer.log.last)
-    ]
+    unable = [x for x in others if x.storage.is_damaged or (x.has_no_write and not x.log.last)]
     peers = [peer for peer in others if peer not in unable and may_vote_with(peer, copy)]
     voters = len(copy.voter_ids) or len(others) + 1
-    related = with_relations(copy, peers)
+    related = compared_with(copies, copy, peers)
     lacking = [peer for peer in peers if peer.name in related.missing_in]
-    is_outnumbered = len(votes_of(lacking)) >= majority(voters)
-    is_outnumbered |= any(
-        peer.voter_ids == {peer.member_id} for peer in lacking
-    )  # it elects itself
+    elects_itself = any(peer.voter_ids == {peer.member_id} for peer in lacking)
+    is_outnumbered = elects_itself or len(votes_of(lacking)) >= majority(voters)
     if is_outnumbered or any(peer.log.could_outvote(copy.log) for peer in lacking):
         return replace(related, fate=Relation.DIFFERS)
     having = (peer for peer in peers if peer.name in related.found_in)
@@ -259,8 +414,8 @@ def judge_before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCop
     are_all_compared = len(related.found_in) + len(lacking) == len(peers)
     is_safe = are_all_compared and (copy.runs or doubtful_voters < majority(voters))
     fate = Relation.CONTAINS if is_safe else Relation.UNKNOWN
-    salvageable = with_relations(copy, [peer for peer in unable if peer.may_share_lineage(copy)])
-    return replace(copy, found_in=related.found_in | salvageable.found_in, fate=fate)
+    salvageable = compared_with(copies, copy, filter(copy.may_share_lineage, unable))
+    return replace(copies.of(copy), found_in=related.found_in | salvageable.found_in, fate=fate)
 
 
 def votes_of(copies: Iterable[DataCopy]) -> set[str]:
@@ -279,7 +434,7 @@ def may_vote_with(peer: DataCopy, copy: DataCopy) -> bool:
 
 def as_shown(copy: DataCopy) -> ShownCopy:
     """Return the name, revision and log index of a copy, as a consent to its loss records them."""
-    return ShownCopy(copy.name, copy.revision or 0, max(copy.log.last, copy.raft_index))
+    return ShownCopy(copy.name, copy.revision or 0, max(copy.log.last, copy.process.raft_index))
 
 
 def consent_covers(consent: Consent, copies: Iterable[DataCopy]) -> bool:

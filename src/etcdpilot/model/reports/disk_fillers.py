@@ -32,10 +32,10 @@ class DiskFillers(Struct, frozen=True):
                 Command.shell("rm -r -- {}", [path for path, _ in self.leftovers]),
             )
         if self.copies:
-            total = size(sum(each.size or 0 for each in self.copies))
+            total = size(sum(each.storage.size or 0 for each in self.copies))
             lines += (
                 f"Kept copies of old data take {total}:",
-                *(f"  {each.name} ({size(each.size)})" for each in self.copies),
+                *(f"  {each.name} ({size(each.storage.size)})" for each in self.copies),
                 "To see what only they contain, and then delete them:",
                 pruning(self.copies, prune),
             )

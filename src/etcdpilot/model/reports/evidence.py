@@ -17,6 +17,7 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
@@ -34,7 +35,6 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.backups import Backups, MissingSchedule
     from etcdpilot.model.reports.client_paths import GatewayAnswer, Obstacle
     from etcdpilot.model.reports.contents import Contents
-    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.disk_fillers import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
@@ -367,7 +367,7 @@ class ClusterEvidence(Struct, frozen=True):
     moved_nodes: tuple[MovedNode, ...] = ()
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods
-    copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
+    copies: Copies = NO_COPIES  # only if their histories were compared
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     down_at: datetime | None = None  # if the last change from this machine was `down`
     past: PastData | None = None  # only if a quorum serves

@@ -3,54 +3,54 @@
 from collections.abc import Collection, Mapping, Sequence
 from copy import replace
 
-from etcdpilot.model.reports.copies import DataCopy, compare, may_have_forked, may_set_aside
+from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import GivenUpCopy
 
 
 def given_up_beside(
-    copies: Sequence[DataCopy], leaving: Sequence[DataCopy], keeps: Collection[str]
+    copies: Copies, leaving: Sequence[DataCopy], keeps: Collection[str]
 ) -> list[GivenUpCopy]:
     """Return the `leaving` copies with writes that the staying members are not known to have.
 
     `keeps`: the history that a person has chosen. A quorum beside it proves nothing.
     """
-    staying = [x for x in copies if x not in leaving and (x.name in keeps or not keeps)]
+    staying = copies.only(x for x in copies if x not in leaving and (x.name in keeps or not keeps))
 
     def has_own_writes(copy: DataCopy) -> bool:
-        if copy.has_no_write or copy.is_settled or copy.name in keeps:
+        if not copies.has_own_writes(copy) or copy.name in keeps:
             return False
         if keeps and (copy.revision or copy.log.committed):
-            return bool(copy.leader) or copy.found_in.isdisjoint(keeps)
-        return bool(copy.revision) and not may_set_aside(copy, staying)
+            return bool(copy.leader) or copies.of(copy).found_in.isdisjoint(keeps)
+        return bool(copy.revision) and not staying.may_set_aside(copy)
 
-    own = as_sides([x for x in copies if x not in staying and has_own_writes(x)])
+    own = as_sides(copies.only(x for x in copies if x not in staying and has_own_writes(x)))
     names = set(map(owner_of, leaving))
     return [each for each in own if each.member in names]
 
 
 def sides_of_survivors(
-    survivors: Sequence[Survivor], left_out: Mapping[str, LogEnd] | None = None, old_id: str = ""
+    survivors: Copies, left_out: Mapping[str, LogEnd] | None = None, old_id: str = ""
 ) -> list[GivenUpCopy]:
     """Group the data that a recovery or rebuild has read. Empty data leads nowhere.
 
     Of the members that are `left_out`, only the logs were read.
     """
-    written = (each for each in survivors if not each.copy.has_no_write)
-    copies = [replace(x.copy, name=x.name, is_damaged=not x.is_exact) for x in written]
+    written = (each for each in survivors if not each.has_no_write)
+    copies = [each.with_storage(is_damaged=not each.salvaged.is_exact) for each in written]
     for name, log in (left_out or {}).items():
         if log.index:
             copies.append(DataCopy(name, old_id, log=RaftLog(log.term, log.index)))
-    return as_sides(copies, is_of_kubernetes=any(x.source.programs.kubernetes for x in survivors))
+    is_of_kubernetes = any(each.salvaged.source.programs.kubernetes for each in survivors)
+    return as_sides(survivors.only(copies), is_of_kubernetes=is_of_kubernetes)
 
 
-def as_sides(copies: Sequence[DataCopy], *, is_of_kubernetes: bool = False) -> list[GivenUpCopy]:
+def as_sides(copies: Copies, *, is_of_kubernetes: bool = False) -> list[GivenUpCopy]:
     """Group the copies, so that the best one of each side has the writes of its others."""
     sides: list[list[DataCopy]] = []
     for copy in sorted(copies, key=rank_of, reverse=True):
-        side = next((each for each in sides if continues(each[0], copy)), None)
+        side = next((each for each in sides if continues(copies, each[0], copy)), None)
         if side is None:
             sides.append([copy])
         else:
@@ -63,18 +63,19 @@ def as_sides(copies: Sequence[DataCopy], *, is_of_kubernetes: bool = False) -> l
     return given_up
 
 
-def continues(best: DataCopy, other: DataCopy) -> bool:
+def continues(copies: Copies, best: DataCopy, other: DataCopy) -> bool:
     if best.leader and other.leader:
         is_one_group = (best.cluster_id, best.leader) == (other.cluster_id, other.leader)
-        return is_one_group and best.name not in other.missing_in
-    return compare(best, other) is not Relation.DIFFERS and not may_have_forked(best, other)
+        return is_one_group and best.name not in copies.of(other).missing_in
+    differs = copies.compare(best, other) is Relation.DIFFERS
+    return not (differs or copies.may_have_forked(best, other))
 
 
 def rank_of(copy: DataCopy) -> tuple[int, ...]:
     """A leader has each write that its side acknowledges until it stops."""
     leads = bool(copy.leader) and copy.leader == int(copy.member_id or "0", 16)
-    last = max(copy.log.last, copy.raft_index)
-    return int(leads), int(not copy.is_damaged), copy.log.term, last, copy.revision or 0
+    last = max(copy.log.last, copy.process.raft_index)
+    return int(leads), int(not copy.storage.is_damaged), copy.log.term, last, copy.revision or 0
 
 
 def owner_of(copy: DataCopy) -> str:

@@ -32,7 +32,7 @@ from etcdpilot.model.etcd.v2_api import (
     serves_v2,
 )
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.copies import DataCopy, may_set_aside, not_compared
+from etcdpilot.model.reports.copies import NO_COPIES, Copies, DataCopy, not_compared
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import (
@@ -63,7 +63,7 @@ class AdvisedCluster(Struct, frozen=True):
 
     members: Membership
     aliases: Mapping[str, str] = field(default_factory=dict)  # by ID, pod, or name in its files
-    copies: tuple[DataCopy, ...] = ()  # judged ones
+    copies: Copies = NO_COPIES  # judged ones
     unwritten: frozenset[str] = frozenset()  # members that have acknowledged no write
     # Each with what to do instead. Signs show that the others may lack its writes:
     only_copies: Mapping[str, Advice] = field(default_factory=dict)
@@ -274,7 +274,7 @@ class Rehearsal:
         if self.is_rebuild:
             return
         copy = self.cluster.copy_of(name)
-        fate = copy.fate if copy else Relation.UNKNOWN
+        fate = self.cluster.copies.fate(copy) if copy else Relation.UNKNOWN
         if name in self.cluster.only_copies and fate is not Relation.CONTAINS:
             raise UnsafeAdvice(self.cluster.only_copies[name])
         if fate is Relation.DIFFERS:
@@ -288,9 +288,9 @@ class Rehearsal:
         if self.works(name):
             raise UnsafeAdvice(f"Keep the data of {name}: it is a voter that works.")
         copy = self.cluster.copy_of(name)
-        if copy is None or copy.fate is Relation.UNKNOWN:
+        if copy is None or self.cluster.copies.fate(copy) is Relation.UNKNOWN:
             self.costs.append(not_compared(name))
-        if copy and not may_set_aside(copy, self.cluster.copies):
+        if copy and not self.cluster.copies.may_set_aside(copy):
             self.costs.append("It may be the only copy of some writes.")
 
     def force_new(self, name: str) -> None:
@@ -301,9 +301,9 @@ class Rehearsal:
             raise UnsafeAdvice(f"The cluster has a quorum. Do not make a second one of {name}.")
         for other in sorted(self.members.voters - self.cluster.unwritten - {name}):
             copy = self.cluster.copy_of(other)
-            if copy and name in copy.missing_in:
+            if copy and name in self.cluster.copies.of(copy).missing_in:
                 raise UnsafeAdvice(f"{other} has writes that {name} lacks.", COMPARE)
-            if not (copy and name in copy.found_in):
+            if not (copy and name in self.cluster.copies.of(copy).found_in):
                 self.costs.append(not_compared(other))
 
     def keep_v2(self, line: tuple[int, int]) -> Iterator[Advice]:

@@ -12,7 +12,7 @@ from enum import Enum
 
 from msgspec import Struct
 
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy, Storage
 
 NAME = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]*)-(\d{8}T\d{6}Z)")  # the member, and the time
 ANOTHER_CLUSTER = "another"  # in place of a cluster ID
@@ -95,12 +95,9 @@ class MemberSnapshot(Struct, frozen=True):
         return DataCopy(
             self.name,
             self.cluster_id,
-            revision=self.revision,
             kind=CopyKind.BACKUP,
-            time=self.taken_at,
-            size=self.size,
-            reference=self.name,
-            note=f"on {self.host}" if self.host else "",
+            content=Content(self.revision),
+            storage=Storage(self.taken_at, size=self.size, reference=self.name, host=self.host),
         )
 
 

@@ -12,7 +12,7 @@ from msgspec import Struct
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Seat
-from etcdpilot.model.reports.copies import DataCopy, may_set_aside
+from etcdpilot.model.reports.copies import Copies
 from etcdpilot.model.reports.evidence import NOT_ASKED, MemberEvidence
 from etcdpilot.model.reports.starts import (
     Crash,
@@ -27,7 +27,7 @@ from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.state.member_state import Standing
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable
 
     from etcdpilot.model.edits import EditTarget
     from etcdpilot.model.etcd.answers import MemberEntry
@@ -104,10 +104,10 @@ class MemberView(Struct, frozen=True):
         is_taken = bool(faults & {StartFault.PORT, StartFault.LOCKED})
         return lacks_room or is_taken or self.examination.is_read_only
 
-    def is_dispensable(self, copies: Sequence[DataCopy]) -> bool:
+    def is_dispensable(self, copies: Copies) -> bool:
         """Tell whether its data may be set aside without a question, by these compared copies."""
         own = (copy for copy in copies if copy.place == self.location)
-        return self.has_no_write or any(may_set_aside(copy, copies) for copy in own)
+        return self.has_no_write or any(map(copies.may_set_aside, own))
 
     @property
     def location(self) -> MemberLocation:

@@ -55,7 +55,7 @@ class UndoEvent(Struct, frozen=True):
 
         If the best one is damaged and no other will do, it is returned for a salvage.
         """
-        readable = [copy for copy in self.copies if not copy.problem]
+        readable = [copy for copy in self.copies if not copy.storage.problem]
         if not self.recorded:
             return next(iter(readable), None)
         best = self.recorded[0]
@@ -103,7 +103,7 @@ def events_of(
         for name, copies in by_name.items()
     ]
     events.sort(key=lambda event: event.recorded[0].is_continued)  # of one change, that is last
-    set_aside = (copy for copy in kept if copy.time and copy.kept.is_set_aside)
+    set_aside = (copy for copy in kept if copy.storage.time and copy.kept.is_set_aside)
     others = [copy for copy in set_aside if not is_part_of_any(copy, events)]
     events += unrecorded_events(others, events, present_id)
     return sorted(events, key=lambda event: event.time, reverse=True)
@@ -116,7 +116,7 @@ def with_found_places(
 
     Each is the first of the `kept` copies of its member that was set aside after it was given up.
     """
-    set_aside = sorted((x for x in kept if x.time and x.kept.is_set_aside), key=time_of)
+    set_aside = sorted((x for x in kept if x.storage.time and x.kept.is_set_aside), key=time_of)
     placed = []
     for copy in given_up:
         if not copy.name and copy.noted_at:
@@ -147,7 +147,9 @@ def recorded_event(
 def is_part_of_any(copy: DataCopy, events: Iterable[UndoEvent]) -> bool:
     """Tell whether a copy belongs to a recorded event. The record leaves out empty ones."""
     for event in events:
-        is_during = copy.time is not None and abs(copy.time - event.time) < ONE_CHANGE
+        is_during = (
+            copy.storage.time is not None and abs(copy.storage.time - event.time) < ONE_CHANGE
+        )
         is_other_member = all(each.member != copy.kept.member for each in event.recorded)
         if copy in event.copies or (is_during and is_other_member and (copy.revision or 1) == 1):
             return True
@@ -170,7 +172,9 @@ def unrecorded_events(
     ended = {present_id, *(event.recorded[0].cluster_id for event in recorded)}
     events = []
     for group in groups:
-        ranked = sorted(group, key=lambda copy: (not copy.problem, copy.revision or 0))[::-1]
+        ranked = sorted(group, key=lambda copy: (not copy.storage.problem, copy.revision or 0))[
+            ::-1
+        ]
         best = ranked[0]
         is_replaced = (best.revision or 1) > 1 and best.cluster_id not in ended
         kind = EventKind.REPLACED if is_replaced else EventKind.REJOINED
@@ -203,5 +207,5 @@ def corrections_of(old_files: Iterable[DataCopy]) -> list[UndoEvent]:
 
 def time_of(copy: DataCopy) -> datetime:
     """Return when a copy was set aside. Those that etcdpilot has renamed have that in the name."""
-    assert copy.time is not None
-    return copy.time
+    assert copy.storage.time is not None
+    return copy.storage.time

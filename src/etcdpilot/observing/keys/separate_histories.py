@@ -15,7 +15,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, UNAPPLIED_ENTRIES, digested, have_diverged
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import RangeResult
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import NOT_COMPARED, CopyKind, DataCopy, Relations
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
@@ -25,20 +25,20 @@ PAGE_KEYS, PAGE_BYTES = 10_000, 64 << 20
 FIRST_KEY = TO_THE_END = b"\0"
 
 
-async def with_samples(
+async def search_for(
     copy: DataCopy,
     data: DataReport | None,
     serving: Mapping[str, CoreClient],
     *,
     agree: bool = False,
-) -> DataCopy:
+) -> Relations:
     """Look for its newest keys in the `serving` members. They are asked after `data` was read, so
     in one history none of them can be behind it.
 
     If it serves too, its older keys are compared as well, unless all are known to `agree` on them.
     """
     if data is None or not data.revision or copy.kind is not CopyKind.MEMBER:
-        return copy
+        return NOT_COMPARED
     others = [name for name in serving if name != copy.name]
     answers = await asyncio.gather(*(search_writes(serving[name], data) for name in others))
     samples = dict(zip(others, answers, strict=True))
@@ -48,7 +48,7 @@ async def with_samples(
         ):
             samples[name] = Relation.DIFFERS
     lacking = await asyncio.gather(*(never_had(serving[name], data) for name in others))
-    return replace(copy, samples=samples, lack_its_puts=frozenset(compress(others, lacking)))
+    return Relations(samples, frozenset(compress(others, lacking)))
 
 
 async def log_served_by(member: CoreClient) -> RaftLog:

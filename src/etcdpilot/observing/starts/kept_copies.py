@@ -22,7 +22,7 @@ from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import Content, DataCopy, Storage
 from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
@@ -188,23 +188,19 @@ async def described(
     wal = files.wal.path if files.wal and not files.borrows_wal else files.path
     separate_wal = "" if f"{wal}/".startswith(f"{files.path}/") else wal
     reason = reason_in_name(files.path)
-    copy = DataCopy(
-        "",
-        whose.cluster_id,
-        whose.member_id,
-        whose.entries,
-        time=time_in_name(files.path) or datetime.fromtimestamp(files.changed, UTC),
-        size=files.used or None,
-        problem=files.problem,
-    ).kept_at(KeptPlace(place.name, files.path, place.host, reason, separate_wal, files.parts))
-    if copy.problem:
+    kept = KeptPlace(place.name, files.path, place.host, reason, separate_wal, files.parts)
+    time = time_in_name(files.path) or datetime.fromtimestamp(files.changed, UTC)
+    storage = Storage(time, size=files.used or None, problem=files.problem)
+    copy = DataCopy("", whose.cluster_id, whose.member_id, whose.entries, storage=storage)
+    copy = copy.kept_at(kept)
+    if files.problem:
         return copy
     result = await in_pieces(run, partial(read_revision, files))
     if not isinstance(result, Known):
-        return replace(copy, problem=result.why)
+        return copy.with_storage(problem=result.why)
     revision, is_exact, of_auth, has_auth, last_request = result.value
-    copy = replace(copy, revision=revision, is_estimate=not is_exact, auth_revision=of_auth)
-    return replace(copy, has_auth=has_auth, last_request=last_request)
+    content = Content(revision, has_auth=has_auth, auth_revision=of_auth, is_estimate=not is_exact)
+    return replace(copy, content=replace(content, last_request=last_request))
 
 
 def read_revision(files: KeptFiles, read: ReadPiece) -> RevisionInFiles:

@@ -110,7 +110,7 @@ async def compared_with(
     """
     nearby, copy = replace(nearby, has_same_origin=True), nearby.copy
     revision = (await described(run, place, live, DataOwner())).revision
-    if revision and copy.revision and revision < copy.revision and not copy.is_estimate:
+    if revision and copy.revision and revision < copy.revision and not copy.content.is_estimate:
         return replace(nearby, is_ahead=True)
     for _ in range(2):
         if await in_pieces(run, partial(have_forked, live, files)) != Known(True):

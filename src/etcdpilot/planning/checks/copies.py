@@ -18,7 +18,7 @@ from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.next_step import USE_REPAIR, Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, open_topic
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, not_compared
+from etcdpilot.model.reports.copies import NO_COPIES, Copies, CopyKind, DataCopy, not_compared
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.histories import (
     History,
@@ -144,7 +144,7 @@ def uncovered(affected: AffectedMembers, clearance: Clearance | None) -> frozens
 
 
 def clearance_refusal(
-    affected: AffectedMembers, clearance: Clearance | None, copies: Sequence[DataCopy] = ()
+    affected: AffectedMembers, clearance: Clearance | None, copies: Copies = NO_COPIES
 ) -> Refusal | None:
     """Refuse a plan that gives up more data than its command and the user's consent allow.
 
@@ -160,7 +160,7 @@ def clearance_refusal(
     loss, topic = clearance.loss, open_topic(clearance.loss, clearance.consent)
     if topic is Topic.HISTORY:
         what = "This would give up a separate history, or more of it than was shown."
-        why = "\n".join(summary_of((each,)) for each in loss.others)
+        why = "\n".join(summary_of(Copies((each,))) for each in loss.others)
         return Refusal(what, why, remedy, "CLU-002", facts={"topic": topic.value})
     if clearance.again is not None:
         remedy = Remedy(remedy, "To give it up:", clearance.again.plus("--accept-data-loss"))
@@ -168,7 +168,7 @@ def clearance_refusal(
         what = "This would lose writes that may have been acknowledged."
         why, again = "\n".join(loss.sentences), clearance.again
         return Refusal(what, why, remedy, "REF-043", recovery=again, lost=loss.writes)
-    settled = {copy.name for copy in copies if copy.is_settled}
+    settled = {copy.name for copy in copies if copies.of(copy).is_settled}
     returned_later = uncovered(affected, clearance) - settled
     if returned_later:
         what = f"The old data on {listed(tuple(sorted(returned_later)))} may have writes that the restored data lacks."
@@ -182,7 +182,7 @@ def clearance_refusal(
     return None
 
 
-def endangered(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[DataCopy]:
+def endangered(affected: AffectedMembers, copies: Copies) -> list[DataCopy]:
     """Return the copies with differing committed writes that the plan's starts would overwrite.
 
     With a leader, these are the starting members that may share its lineage: a quorum rejects a
@@ -191,7 +191,7 @@ def endangered(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[Da
     """
     serving = [each for each in copies if each.leader]
     differing = [
-        copy for copy in copies if copy.fate is Relation.DIFFERS and copy.kind is CopyKind.MEMBER
+        x for x in copies if copies.fate(x) is Relation.DIFFERS and x.kind is CopyKind.MEMBER
     ]
     if not serving:
         return differing if affected.starting else []
@@ -199,20 +199,20 @@ def endangered(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[Da
     return [each for each in started if any(map(each.may_share_lineage, serving))]
 
 
-def newer_than_quorum(stored: Sequence[DataCopy], copies: Sequence[DataCopy]) -> DataCopy | None:
+def newer_than_quorum(stored: Sequence[DataCopy], copies: Copies) -> DataCopy | None:
     """Return the first stored copy with writes that a quorum of the members lacks.
 
     Started, they would hand out its revisions again, and their backups would displace it.
     """
     for backup in stored:
         own = (copy for copy in copies if copy.cluster_id == backup.cluster_id and copy.log.last)
-        behind = [copy for copy in own if 0 < (copy.highest_revision or 0) < (backup.revision or 0)]
+        behind = [x for x in own if 0 < (x.content.highest_revision or 0) < (backup.revision or 0)]
         if any(Quorum(len(each.voter_ids), len(behind)).holds for each in behind):
             return backup
     return None
 
 
-def open_choice(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[History]:
+def open_choice(affected: AffectedMembers, copies: Copies) -> list[History]:
     """Return the histories between which the plan would choose, or nothing if it chooses none.
 
     It chooses if a start would overwrite differing writes. It also chooses if it gives up a copy
@@ -229,16 +229,14 @@ def open_choice(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[H
     return histories if leaving and (len(histories) > 1 or is_returned) else []
 
 
-def unseen_quorum_refusal(
-    plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy]
-) -> Refusal | None:
+def unseen_quorum_refusal(plan: Plan, affected: AffectedMembers, copies: Copies) -> Refusal | None:
     """Refuse to give up a serving member if none of the plan's quorum has answered the inventory.
 
     The plan and the inventory have then each seen one side of a split. Among the `copies` alone,
     nothing would seem to be lost.
     """
     working = tuple(name for name in plan.start.names if plan.start.state_of(name) in WORKING)
-    serving = [copy for copy in copies if copy.leader]
+    serving = copies.only(copy for copy in copies if copy.leader)
     if not plan.start.quorum.holds or len(histories_of(serving)) != 1:
         return None
     if any(is_among(copy, working) for copy in serving):
@@ -252,7 +250,7 @@ def unseen_quorum_refusal(
 
 
 def unread_quorum_refusal(
-    apart: Sequence[MemberEvidence], affected: AffectedMembers, copies: Sequence[DataCopy]
+    apart: Sequence[MemberEvidence], affected: AffectedMembers, copies: Copies
 ) -> Refusal | None:
     """Refuse to restart a member of another quorum, or to replace its data, without a comparison.
 
@@ -266,9 +264,9 @@ def unread_quorum_refusal(
         if name not in touched:
             continue
         own = [copy for copy in copies if is_among(copy, (name,))]
-        if any(copy.is_detached for copy in own):
+        if any(copy.process.is_detached for copy in own):
             return in_deleted_files(name).refusal
-        is_unread = all(copy.has_no_write or copy.fate is Relation.UNKNOWN for copy in own)
+        is_unread = all(copy.has_no_write or copies.fate(copy) is Relation.UNKNOWN for copy in own)
         if member.denied and is_unread:
             names.add(name)
     if not names:
@@ -304,7 +302,7 @@ def given_up_with(
     return [each for each in others if affected.gives_up(each)]
 
 
-def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: bool) -> Plan | None:
+def until_old_cluster_stops(plan: Plan, copies: Copies, *, serves: bool) -> Plan | None:
     """Cut a plan off after it has stopped the members that are back from before a restore.
 
     They may acknowledge a write at any moment, so only a comparison after their stop counts.
@@ -339,7 +337,7 @@ def second_cluster_refusal(
 
 
 def with_copies_kept(
-    plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy], consent: Consent
+    plan: Plan, affected: AffectedMembers, copies: Copies, consent: Consent
 ) -> Plan:
     """Copy the data that could not be compared before it starts, and name what cannot be copied.
 
@@ -358,7 +356,7 @@ def with_copies_kept(
 
     keeping, warnings = [], []
     for copy in exposed:
-        if copy.fate is not Relation.UNKNOWN:
+        if copies.fate(copy) is not Relation.UNKNOWN:
             continue
         place = copy.place
         if place is None:
@@ -374,22 +372,20 @@ def with_copies_kept(
     return replace(preceded_by(plan, keeping), warnings=(*plan.warnings, *warnings))
 
 
-def unread_and_set_aside(
-    plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy]
-) -> list[DataCopy]:
+def unread_and_set_aside(plan: Plan, affected: AffectedMembers, copies: Copies) -> list[DataCopy]:
     """Return the copies that the plan sets aside, although reading their files has failed.
 
     A learner does not count, because it has acknowledged no write.
     """
     names = affected.set_aside - plan.start.learners
-    return [copy for copy in copies if copy.problem and is_among(copy, names)]
+    return [copy for copy in copies if copy.storage.problem and is_among(copy, names)]
 
 
-def uncompared(names: Collection[str], copies: Sequence[DataCopy]) -> Iterator[str]:
+def uncompared(names: Collection[str], copies: Copies) -> Iterator[str]:
     """Yield a warning for each of these members whose data is given up without a comparison."""
     settled: set[str] = set()
     for copy in copies:
-        if copy.fate is not Relation.UNKNOWN:
+        if copies.fate(copy) is not Relation.UNKNOWN:
             settled.update(name for name in names if is_among(copy, (name,)))
     for name in sorted(set(map(plain_name, set(names) - settled))):
         yield not_compared(name)

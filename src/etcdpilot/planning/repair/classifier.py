@@ -23,7 +23,7 @@ from etcdpilot.model.repair_picture import (
     ServiceState,
 )
 from etcdpilot.model.reports.certificate_rows import is_blocking
-from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.copies import NO_COPIES, CopyKind
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import active_alarms
 from etcdpilot.model.reports.histories import at_stake, sides_of
@@ -206,8 +206,8 @@ def with_wishes(
     if wishes.gives_up_all:
         return replace(picture.giving_up(everyone), histories=())
     put_back = members_with_former_data(diagnosis.inputs) if diagnosis.inputs else []
-    copies = () if diagnosis.inputs else (*diagnosis.evidence.copies, *platform.volume_copies)
-    unproven = {copy.name for copy in copies if copy.fate is not Relation.CONTAINS}
+    copies = NO_COPIES if diagnosis.inputs else diagnosis.evidence.copies + platform.volume_copies
+    unproven = {copy.name for copy in copies if copies.fate(copy) is not Relation.CONTAINS}
     contested = set(chain.from_iterable(picture.histories))
     rejoining = picture.names(lambda member: member.must_rejoin)
     for name in wishes.named:

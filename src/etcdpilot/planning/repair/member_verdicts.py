@@ -8,7 +8,7 @@ from msgspec import Struct
 from etcdpilot.model.member_refs import MemberRole, role_of
 from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
-from etcdpilot.model.reports.copies import DataCopy, may_set_aside
+from etcdpilot.model.reports.copies import NO_COPIES, Copies, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.raft_logs import Relation
@@ -46,7 +46,7 @@ class PlatformFacts(Struct, frozen=True):
 
     unusable: Collection[str] = ()  # members whose volumes or last lines rule their data out
     blocked: Collection[str] = ()  # by a rejoin that was interrupted
-    volume_copies: tuple[DataCopy, ...] = ()
+    volume_copies: Copies = NO_COPIES
     strangers: tuple[str, ...] = ()  # of unrelated clusters, at the addresses of members
     beside_old_members: tuple[DataCopy, ...] | None = None  # the new cluster, if they are back
     has_faults: bool = False  # that are no errors of the diagnosis, such as a rollout
@@ -225,7 +225,8 @@ class MemberJudge:
         gate compares it before a plan sets it aside. Data that a probe has failed to read does not.
         """
         own = (copy for copy in self.copies if copy.name == member.name)
-        if self.is_examined(member) and any(copy.fate is Relation.CONTAINS for copy in own):
+        fates = map(self.copies.fate, own)
+        if self.is_examined(member) and any(fate is Relation.CONTAINS for fate in fates):
             return Data.SOUND
         is_wanted_voter = member.stays and member.seat is Seat.VOTER
         is_left_to_gate = self.has_records and not is_wanted_voter
@@ -250,8 +251,9 @@ class MemberJudge:
         """
         if self.has_records or member.name in self.platform.blocked:
             return False
-        volumes = (copy for copy in self.platform.volume_copies if copy.name == member.name)
-        if not all(may_set_aside(copy, self.copies) for copy in volumes):
+        volumes = self.platform.volume_copies
+        own = (copy for copy in volumes if copy.name == member.name)
+        if not all(map((self.copies + volumes).may_set_aside, own)):
             return True
         is_examined_voter = member.has_examination and member.seat is Seat.VOTER
         return is_examined_voter and not member.is_dispensable(self.copies)

@@ -1,6 +1,6 @@
 """Decides from which data a cluster is built again, and what that gives up.
 
-Every recovery and rebuild asks `decide`, on every platform. They differ only in their `SourceWish`.
+Every recovery and rebuild asks `choose`, on every platform. They differ only in their `SourceWish`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from msgspec import Struct, field
 from etcdpilot.model.lost_writes import Loss, LossKind, lacking
 from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.clearance import PlannedLoss
-from etcdpilot.model.reports.copies import DataCopy, compare, differ_both_ways, may_have_forked
+from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import (
     best_source,
@@ -23,7 +23,7 @@ from etcdpilot.model.reports.sources import (
     rivals_of,
     stored_losses,
 )
-from etcdpilot.model.reports.survivors import Survivor, has_majority, losses
+from etcdpilot.model.reports.survivors import has_majority, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
@@ -32,19 +32,19 @@ from etcdpilot.model.units import plural
 class SourceCandidates(Struct, frozen=True):
     """Holds the copies of the data from which a cluster could be rebuilt, and where their logs end.
 
-    The mappings are by member.
+    The mappings are by member. The relations of `members` include those of the backups.
     """
 
-    members: Sequence[Survivor]
+    members: Copies  # those that gave a snapshot
     logs: Mapping[str, LogEnd]  # of those with writes, also if their data cannot be used
-    backups: Sequence[Survivor] = ()  # the stored copies that were read
+    backups: Sequence[DataCopy] = ()  # the stored copies that were read
     stored: Sequence[DataCopy] = ()  # all of them, the highest revision first
     logs_left_out: Mapping[str, LogEnd] = field(default_factory=dict)
     voters: Mapping[str, Collection[str]] = field(default_factory=dict)  # "": without a member
     v2_keys: Mapping[str, int] = field(default_factory=dict)
     served: Mapping[str, int] = field(default_factory=dict)  # revisions that clients have seen
     conflicts: Sequence[RecordConflict] = ()
-    unread: Sequence[DataCopy] = ()  # stores and stored copies, each with its `problem`
+    unread: Sequence[DataCopy] = ()  # stores and stored copies, each with its problem
 
 
 class SourceWish(Struct, frozen=True):
@@ -64,13 +64,13 @@ class SourceWish(Struct, frozen=True):
 class SourceDecision(Struct, frozen=True):
     """Says from which copy of the data a cluster is rebuilt, and which writes that gives up."""
 
-    member: Survivor | None = None  # with the best data of the history that is kept
-    chosen: Survivor | None = None  # that member, or a stored copy that continues it
+    member: DataCopy | None = None  # with the best data of the history that is kept
+    chosen: DataCopy | None = None  # that member, or a stored copy that continues it
     source: RestoreSource | None = None  # None if there is no data, or until `with_file`
     takes_file: bool = False  # in place of `chosen`
-    rivals: tuple[Survivor, ...] = ()  # a person must name one; nothing else is decided then
+    rivals: tuple[DataCopy, ...] = ()  # a person must name one; nothing else is decided then
     history: tuple[str, ...] = ()  # the members of the kept one, if there are several
-    given_up: tuple[Survivor, ...] = ()  # those of the others
+    given_up: tuple[DataCopy, ...] = ()  # those of the others
     lost: tuple[Loss, ...] = ()  # each gap in the keys
     v2_lost: tuple[Loss, ...] = ()
     doubts: tuple[Loss, ...] = ()  # another copy contradicts `chosen`, or could not be read
@@ -79,7 +79,7 @@ class SourceDecision(Struct, frozen=True):
     @property
     def loss(self) -> PlannedLoss:
         """Return what this decision gives up, for the gate to compare with the consent."""
-        others = tuple(each.copy for each in self.given_up if not each.copy.has_no_write)
+        others = tuple(each for each in self.given_up if not each.has_no_write)
         return PlannedLoss(not self.rivals, others, (*self.lost, *self.doubts, *self.v2_lost))
 
     @property
@@ -94,13 +94,13 @@ class SourceDecision(Struct, frozen=True):
         """
         best, since = self.chosen, partial(lacking, file.name, file.revision)
         lost = [since("", None, f"Writes after {file.name} are lost.")]
-        if best is not None and best.source.revision > file.revision:
-            sentence = f"Without --backup, {best.name} gives revision {best.source.revision}."
-            lost.append(since(best.name, best.source.revision, sentence))
+        if best is not None and best.salvaged.revision > file.revision:
+            sentence = f"Without --backup, {best.name} gives revision {best.salvaged.revision}."
+            lost.append(since(best.name, best.salvaged.revision, sentence))
         return replace(self, source=file, lost=tuple(lost))
 
 
-def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
+def choose(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     """Choose the data for a rebuild: first the history, then its best copy. Say what that lacks.
 
     The longer of two histories need not be the right one, so only a name chooses between them.
@@ -118,16 +118,20 @@ def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     lost = (*losses_in_logs(chosen, decision, read, wish), *in_stores)
     if wish.member is None:
         lost += tuple(hidden_losses(decision.member, read.members))
-    used = {chosen.name, chosen.base}
-    used |= {chosen.corrected_by} & {backup.name for backup in read.backups}
+    used = {chosen.name, chosen.salvaged.base}
+    used |= {chosen.salvaged.corrected_by} & {backup.name for backup in read.backups}
     is_file_unused = wish.file and wish.file not in used
     if wish.insists or (is_file_unused and (wish.prefers_file or lost)):
         return replace(decision, takes_file=True)
     if not (lost or decision.history):
-        lost = losses_of_clients(chosen.source, read.served)
+        lost = losses_of_clients(chosen.salvaged.source, read.served)
     doubts = (*conflicts_of(chosen, decision, read), *unread_copies(chosen, decision, read))
     return replace(
-        decision, source=chosen.source, lost=lost, doubts=doubts, lacks_stored=bool(in_stores)
+        decision,
+        source=chosen.salvaged.source,
+        lost=lost,
+        doubts=doubts,
+        lacks_stored=bool(in_stores),
     )
 
 
@@ -140,27 +144,25 @@ def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     """
     rivals = tuple(read.members) if wish.is_split else rivals_among(read.members, read.logs)
     if wish.member is None and (wish.insists or not rivals):
-        member = best_source(read.members, ())
+        member = best_source(read.members)
         return SourceDecision(member, best_source(read.members, read.backups))
     if all(member.name != wish.member for member in read.members):
         if not read.members:
-            return SourceDecision(None, best_source((), read.backups))
+            return SourceDecision(None, best_source(read.members, read.backups))
         return SourceDecision(rivals=rivals or tuple(read.members))
     assert wish.member is not None
     history = confirmed_history(wish.member, wish.side, read.members)
-    kept = [member for member in read.members if member.name in history]
-    member = best_source(kept, ())
+    kept = read.members.only(member for member in read.members if member.name in history)
+    member = best_source(kept)
     assert member is not None
     if not rivals:
         return SourceDecision(member, member)
     others = tuple(member for member in read.members if member.name not in history)
-    chosen = best_source(kept, backups_of_history(member, others, read.backups))
+    chosen = best_source(kept, backups_of_history(member, others, read))
     return SourceDecision(member, chosen, history=history, given_up=others)
 
 
-def confirmed_history(
-    name: str, side: Sequence[str], members: Sequence[Survivor]
-) -> tuple[str, ...]:
+def confirmed_history(name: str, side: Sequence[str], members: Copies) -> tuple[str, ...]:
     """Return the named member and its side, without those that have another history.
 
     The side comes from a diagnosis, which reads only samples. So it can unite two histories, and
@@ -168,53 +170,53 @@ def confirmed_history(
     kept: the user has not chosen between them.
     """
     named = next(member for member in members if member.name == name)
-    diverged = {member.name for member in members if have_diverged(named, member)}
-    diverged |= {member.name for member in members if would_displace(member, named)}
+    diverged = {member.name for member in members if have_diverged(members, named, member)}
+    diverged |= {member.name for member in members if would_displace(members, member, named)}
     compatible = [member for member in members if member.name in set(side) - diverged]
     for one, other in combinations(compatible, 2):
-        if have_diverged(one, other):
+        if have_diverged(members, one, other):
             diverged |= {one.name, other.name}
     peers = [peer for peer in side if peer not in diverged]
     return tuple(dict.fromkeys((name, *peers)))
 
 
-def would_displace(peer: Survivor, named: Survivor) -> bool:
+def would_displace(copies: Copies, peer: DataCopy, named: DataCopy) -> bool:
     """Tell whether a peer has got further, but is not known to have the named member's writes."""
-    is_further = peer.source.revision > named.source.revision
-    return is_further and named.is_exact and may_have_forked(peer.copy, named.copy)
+    is_further = peer.salvaged.revision > named.salvaged.revision
+    return is_further and named.salvaged.is_exact and copies.may_have_forked(peer, named)
 
 
-def have_diverged(one: Survivor, other: Survivor) -> bool:
+def have_diverged(copies: Copies, one: DataCopy, other: DataCopy) -> bool:
     """Tell whether each has writes that the other lacks, and no damage explains that."""
-    return one.is_exact and other.is_exact and differ_both_ways(one.copy, other.copy)
+    are_exact = one.salvaged.is_exact and other.salvaged.is_exact
+    return are_exact and copies.differ_both_ways(one, other)
 
 
-def rivals_among(members: Sequence[Survivor], logs: Mapping[str, LogEnd]) -> tuple[Survivor, ...]:
+def rivals_among(members: Copies, logs: Mapping[str, LogEnd]) -> tuple[DataCopy, ...]:
     """Return the members between whose histories a person must choose, or nothing."""
-    best = best_source(members, ())
+    best = best_source(members)
     others = rivals_of(best, members, logs) if best else []
     return (best, *others) if best and others else ()
 
 
 def backups_of_history(
-    member: Survivor, others: Sequence[Survivor], backups: Sequence[Survivor]
-) -> list[Survivor]:
+    member: DataCopy, others: Sequence[DataCopy], read: SourceCandidates
+) -> list[DataCopy]:
     """Return the backups that have the writes of this member, and none of another history."""
-    diverged = [
-        other.copy for other in others if compare(member.copy, other.copy) is Relation.DIFFERS
-    ]
+    compare = read.members.compare
+    diverged = [other for other in others if compare(member, other) is Relation.DIFFERS]
 
-    def continues_only_member(backup: Survivor) -> bool:
+    def continues_only_member(backup: DataCopy) -> bool:
         """Tell whether a backup has the member's writes, and differs from each diverged copy."""
-        if compare(backup.copy, member.copy) is not Relation.CONTAINS:
+        if compare(backup, member) is not Relation.CONTAINS:
             return False
-        return all(compare(backup.copy, copy) is Relation.DIFFERS for copy in diverged)
+        return all(compare(backup, copy) is Relation.DIFFERS for copy in diverged)
 
-    return [backup for backup in backups if continues_only_member(backup)]
+    return [backup for backup in read.backups if continues_only_member(backup)]
 
 
 def losses_in_logs(
-    chosen: Survivor, decision: SourceDecision, read: SourceCandidates, wish: SourceWish
+    chosen: DataCopy, decision: SourceDecision, read: SourceCandidates, wish: SourceWish
 ) -> Iterator[Loss]:
     """Return a loss for each member whose WAL has, or may have, writes that `chosen` lacks.
 
@@ -223,7 +225,7 @@ def losses_in_logs(
     """
     history = decision.history or read.logs
     logs = {name: log for name, log in read.logs.items() if name in history}
-    logs |= {name: log for name, log in read.logs_left_out.items() if log.goes_beyond(chosen)}
+    logs |= {x: log for x, log in read.logs_left_out.items() if log.goes_beyond(chosen.salvaged)}
     if wish.member and wish.covers_logs:
         counting = (chosen.name, *wish.newer)
         return losses(chosen, {name: log for name, log in logs.items() if name in counting})
@@ -231,49 +233,43 @@ def losses_in_logs(
     return losses(chosen, logs, read.voters.get(owner, ()))
 
 
-def is_hidden_from(best: Survivor, member: Survivor) -> bool:
+def is_hidden_from(copies: Copies, best: DataCopy, member: DataCopy) -> bool:
     """Tell whether two sound copies do not show if the best one has the member's writes."""
-    is_unknown = compare(best.copy, member.copy) is Relation.UNKNOWN
-    are_sound = best.is_exact and member.is_exact and best.name != member.name
-    return is_unknown and are_sound and may_have_forked(best.copy, member.copy)
+    is_unknown = copies.compare(best, member) is Relation.UNKNOWN
+    are_sound = best.salvaged.is_exact and member.salvaged.is_exact and best.name != member.name
+    return is_unknown and are_sound and copies.may_have_forked(best, member)
 
 
-def hidden_losses(best: Survivor | None, members: Sequence[Survivor]) -> Iterator[Loss]:
+def hidden_losses(best: DataCopy | None, members: Copies) -> Iterator[Loss]:
     """Yield a loss for each member that seems to be behind, but may have another history."""
     for member in members:
-        if best is not None and is_hidden_from(best, member):
+        if best is not None and is_hidden_from(members, best, member):
             yield hidden_by_compaction(best, member)
 
 
 def losses_in_stores(
-    chosen: Survivor, read: SourceCandidates, wish: SourceWish
+    chosen: DataCopy, read: SourceCandidates, wish: SourceWish
 ) -> tuple[Loss, ...]:
     """Return a loss for each backup or other stored copy with writes that `chosen` lacks.
 
     Who names a member accepts the loss of what the other members have, so those writes do not
     count.
     """
-    covered = (
-        max((member.source.revision for member in read.members), default=0) if wish.member else 0
-    )
-    samples = {backup.name: backup.copy.samples for backup in read.backups}
-    related = (
-        each for each in read.stored if each.revision and each.may_share_lineage(chosen.copy)
-    )
-    stored = (replace(each, samples=samples.get(each.name, {})) for each in related)
-    own = chosen.source.revision  # a backup of this revision may have later users
+    covered = max((x.salvaged.revision for x in read.members), default=0) if wish.member else 0
+    stored = (each for each in read.stored if each.revision and each.may_share_lineage(chosen))
+    own = chosen.salvaged.revision  # a backup of this revision may have later users
     uncovered = [each for each in stored if (each.revision or 0) > covered or each.revision == own]
     return tuple(stored_losses(chosen, read.members, uncovered))
 
 
 def conflicts_of(
-    chosen: Survivor, decision: SourceDecision, read: SourceCandidates
+    chosen: DataCopy, decision: SourceDecision, read: SourceCandidates
 ) -> Iterator[Loss]:
     """Yield a loss for each copy that contradicts `chosen`, unless the evidence settles that.
 
     A copy with gaps is known to be damaged. Who has named a history has chosen against the others.
     """
-    with_gaps = {member.name for member in read.members if not member.is_exact}
+    with_gaps = {member.name for member in read.members if not member.salvaged.is_exact}
     for conflict in read.conflicts:
         names = {conflict.member, conflict.other}
         if chosen.name not in names or not conflict.needs_consent:
@@ -289,7 +285,7 @@ def conflicts_of(
         elif chosen.name == conflict.member:
             sentence = (
                 f"The data of {chosen.name} seems damaged in {conflict.keys_text}. The cluster gets these records "
-                f"from {other}, and all else up to revision {chosen.source.revision} from {chosen.name}, "
+                f"from {other}, and all else up to revision {chosen.salvaged.revision} from {chosen.name}, "
                 "where more may be damaged."
             )
         else:
@@ -300,7 +296,7 @@ def conflicts_of(
 
 
 def unread_copies(
-    chosen: Survivor, decision: SourceDecision, read: SourceCandidates
+    chosen: DataCopy, decision: SourceDecision, read: SourceCandidates
 ) -> Iterator[Loss]:
     """Yield a loss for each store or backup that cannot be read, and may go beyond `chosen`.
 
@@ -310,12 +306,12 @@ def unread_copies(
     voters = read.voters.get(owner, ())
     if decision.history or has_majority({**read.logs, **read.logs_left_out}, voters):
         return
-    revision = chosen.source.revision
+    revision = chosen.salvaged.revision
     for copy in read.unread:
         if copy.revision is None or copy.revision > revision:
             sentence = (
                 f"Could not read {copy.name}, which may have writes after revision {revision} of "
-                f"{chosen.name}. {copy.problem}"
+                f"{chosen.name}. {copy.storage.problem}"
             )
             lost = lacking(chosen.name, revision, copy.name, copy.revision, sentence)
             yield replace(lost, kind=LossKind.UNREAD_COPY)
@@ -331,7 +327,7 @@ def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple
     return ()
 
 
-def v2_losses(counts: Mapping[str, int], member: Survivor | None) -> tuple[Loss, ...]:
+def v2_losses(counts: Mapping[str, int], member: DataCopy | None) -> tuple[Loss, ...]:
     """Return the loss of the v2 keys, because no snapshot has them.
 
     It counts those of `member`. If `counts` has no entry for it, the member with the most is taken.

@@ -25,8 +25,7 @@ from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.record_conflicts import RecordConflict
-from etcdpilot.model.reports.copies import differ_both_ways
-from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.reports.copies import NO_COPIES, DataCopy
 from etcdpilot.model.state.restore_record import RestoreSource
 
 
@@ -38,8 +37,8 @@ class CrossCheck:
     from which the cluster was restored. `verify` reads the corrected snapshot of a member.
     """
 
-    members: dict[str, Survivor]
-    stored: Sequence[Survivor]
+    members: dict[str, DataCopy]
+    stored: Sequence[DataCopy]
     wals: Mapping[str, WalEntries | None]
     folder: Path
     verify: Callable[[str, Path], RestoreSource]
@@ -59,43 +58,49 @@ class CrossCheck:
         for name, member in self.members.items():
             self.members[name] = with_unchecked_values(member, self.confirmed.get(name, 1))
 
-    def pairs(self) -> Iterator[tuple[str, Survivor]]:
+    def pairs(self) -> Iterator[tuple[str, DataCopy]]:
         """Yield each member with each other copy. Of two members, an unchecked one comes first."""
-        members = sorted(self.members.values(), key=lambda each: each.are_values_checked)
+        members = sorted(self.members.values(), key=lambda each: each.salvaged.are_values_checked)
         for place, member in enumerate(members):
             for other in self.stored:
-                if member.copy.may_share_lineage(other.copy) or not member.are_values_checked:
+                if member.may_share_lineage(other) or not member.salvaged.are_values_checked:
                     yield member.name, other
             for other in members[place + 1 :]:
-                if member.copy.may_share_lineage(other.copy):
+                if member.may_share_lineage(other):
                     yield member.name, other
 
-    def present(self, copy: Survivor) -> Survivor:
+    def present(self, copy: DataCopy) -> DataCopy:
         """Return a copy with the corrections that it has got so far."""
-        return self.members[copy.name] if copy.copy.kind.has_log else copy
+        return self.members[copy.name] if copy.kind.has_log else copy
 
-    def has_better_evidence(self, name: str, other: Survivor) -> bool:
+    def has_better_evidence(self, name: str, other: DataCopy) -> bool:
         """Tell whether a checksum vouches for the values of `other`, but not for the member's."""
         member = self.members[name]
-        are_exact = member.is_exact and other.is_exact
-        return are_exact and other.are_values_checked and not member.are_values_checked
+        are_exact = member.salvaged.is_exact and other.salvaged.is_exact
+        return (
+            are_exact
+            and other.salvaged.are_values_checked
+            and not member.salvaged.are_values_checked
+        )
 
-    def compare(self, member: Survivor, other: Survivor) -> None:
+    def compare(self, member: DataCopy, other: DataCopy) -> None:
         """Compare one pair, correct the member if its data is damaged, and note the result.
 
         Entries without a commit mark are left out: a later leader may have replaced them.
         """
-        is_related = member.copy.may_share_lineage(other.copy)
-        are_exact = member.is_exact and other.is_exact
-        if member.source.sha256 == other.source.sha256 and not (member.base or other.base):
-            self.confirmed |= dict.fromkeys((member.name, other.name), member.source.revision)
+        is_related = member.may_share_lineage(other)
+        are_exact = member.salvaged.is_exact and other.salvaged.is_exact
+        if member.salvaged.source.sha256 == other.salvaged.source.sha256 and not (
+            member.salvaged.base or other.salvaged.base
+        ):
+            self.confirmed |= dict.fromkeys((member.name, other.name), member.salvaged.revision)
             return
         if is_related and are_exact:
             self.compare_tables(member, other)
         found = compare_records(
-            Path(member.source.path),
-            Path(other.source.path),
-            upto=min(member.committed_revision, other.committed_revision),
+            Path(member.salvaged.source.path),
+            Path(other.salvaged.source.path),
+            upto=min(member.salvaged.committed_revision, other.salvaged.committed_revision),
             must_be_complete=is_related and are_exact,
             scratch=self.folder,
         )
@@ -109,64 +114,78 @@ class CrossCheck:
             return
         keys = dict.fromkeys(key for keys in found.keys.values() for key in keys if key)
         conflict = RecordConflict(member.name, other.name, found.count, tuple(keys))
-        is_proven = is_related or found.agree_afterwards or other.source.sha256 == self.origin
+        is_proven = (
+            is_related or found.agree_afterwards or other.salvaged.source.sha256 == self.origin
+        )
         if is_damage and is_proven and self.has_better_evidence(member.name, other):
             self.members[member.name] = self.corrected(member, other, found)
-            has_newer_writes = member.source.revision > other.source.revision
+            has_newer_writes = member.salvaged.revision > other.salvaged.revision
             is_sure = is_related and found.agree_afterwards and not has_newer_writes
             conflict = replace(conflict, is_corrected=True, needs_consent=not is_sure)
             if is_related:
                 self.confirm(member, other, found.upto)
         self.conflicts.append(conflict)
 
-    def compare_tables(self, member: Survivor, other: Survivor) -> None:
+    def compare_tables(self, member: DataCopy, other: DataCopy) -> None:
         """Note a conflict of users, roles or leases. No order of them shows which side is right."""
-        if entries := differing_entries(Path(member.source.path), Path(other.source.path)):
+        if entries := differing_entries(
+            Path(member.salvaged.source.path), Path(other.salvaged.source.path)
+        ):
             conflict = RecordConflict(member.name, other.name, len(entries), (), entries=entries)
             self.conflicts.append(conflict)
 
-    def confirm(self, copy: Survivor, other: Survivor, upto: int) -> None:
+    def confirm(self, copy: DataCopy, other: DataCopy, upto: int) -> None:
         """Note that `other` confirms the keys up to this revision, unless it has compacted it.
 
         Without a checksum it confirms nothing if one of the two may be made from the other.
         """
-        if (copy.base or other.base) and not other.are_values_checked:
+        if (copy.salvaged.base or other.salvaged.base) and not other.salvaged.are_values_checked:
             return
-        with BoltFile.open(Path(other.source.path)) as database:
+        with BoltFile.open(Path(other.salvaged.source.path)) as database:
             has_all = read_revisions(database).compacted <= upto
         if has_all:
             self.confirmed[copy.name] = max(upto, self.confirmed.get(copy.name, 0))
 
-    def looks_damaged(self, member: Survivor, other: Survivor, found: RecordDifferences) -> bool:
+    def looks_damaged(self, member: DataCopy, other: DataCopy, found: RecordDifferences) -> bool:
         """Tell whether the member's records can be damaged ones, and not writes of its own."""
-        is_related = member.copy.may_share_lineage(other.copy)
-        if not found.may_be_damage or (is_related and differ_both_ways(member.copy, other.copy)):
+        is_related = member.may_share_lineage(other)
+        if not found.may_be_damage or (is_related and NO_COPIES.differ_both_ways(member, other)):
             return False
         if found.has_lone and not found.agree_afterwards:
             return False
         return not has_put_of(self.wals.get(member.name), member, found)
 
-    def corrected(self, member: Survivor, right: Survivor, found: RecordDifferences) -> Survivor:
+    def corrected(self, member: DataCopy, right: DataCopy, found: RecordDifferences) -> DataCopy:
         """Write the member's snapshot again, with the records of the `right` copy."""
         out = self.folder / f"{member.name}-corrected-{len(self.conflicts)}.db"
         out.unlink(missing_ok=True)
         with writing(out):
-            write_corrected(Path(member.source.path), Path(right.source.path), found.keys, out)
+            write_corrected(
+                Path(member.salvaged.source.path), Path(right.salvaged.source.path), found.keys, out
+            )
         with BoltFile.open(out) as database:
-            writes = newest_writes(database) if member.is_committed else member.writes
-            certain = live_count(database) - member.doubtful if found.has_lone else member.certain
+            writes = (
+                newest_writes(database)
+                if not member.salvaged.uncommitted
+                else member.salvaged.writes
+            )
+            certain = (
+                live_count(database) - member.salvaged.doubtful
+                if found.has_lone
+                else member.salvaged.certain
+            )
         source = self.verify(member.name, out)
-        return replace(
-            member, source=source, writes=writes, certain=certain, corrected_by=right.name
+        return member.with_snapshot(
+            source=source, writes=writes, certain=certain, corrected_by=right.name
         )
 
 
-def has_put_of(wal: WalEntries | None, member: Survivor, found: RecordDifferences) -> bool:
+def has_put_of(wal: WalEntries | None, member: DataCopy, found: RecordDifferences) -> bool:
     """Tell whether a member's WAL, which has checksums, has the put of one of these records."""
     if wal is None:
         return False
     requests = []
-    with BoltFile.open(Path(member.source.path)) as database:
+    with BoltFile.open(Path(member.salvaged.source.path)) as database:
         for position in found.keys:
             revision, _ = revision_of(position)
             for name, content in records(database, revision - 1, revision):
@@ -183,12 +202,12 @@ def put_request(key: bytes, value: bytes) -> bytes:
     return start + b"\x12" + varint(len(value)) + value if value else start
 
 
-def with_unchecked_values(member: Survivor, confirmed: int) -> Survivor:
+def with_unchecked_values(member: DataCopy, confirmed: int) -> DataCopy:
     """Return the member with a sentence about its values that nothing has confirmed, if any."""
-    if member.are_values_checked or confirmed >= member.source.revision:
-        return replace(member, are_values_checked=True)
+    if member.salvaged.are_values_checked or confirmed >= member.salvaged.revision:
+        return member.with_snapshot(are_values_checked=True)
     start = f"The values in the data of {member.name} have no checksum"
     unchecked = f"{start}, and no other copy could confirm all of them."
     if confirmed > 1:
         unchecked = f"{start}. Another copy confirms them only up to revision {confirmed}."
-    return replace(member, source=replace(member.source, unchecked=unchecked))
+    return member.with_snapshot(source=replace(member.salvaged.source, unchecked=unchecked))

@@ -19,11 +19,10 @@ from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, Liste
 from etcdpilot.model.lost_writes import lacking
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
+from etcdpilot.model.reports.copies import Content, Copies, CopyKind, DataCopy
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import time_in
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.data import lost_data, other_owner
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
@@ -102,8 +101,10 @@ def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: Plan
         if name not in connection.endpoints or status.is_learner:
             continue
         client = connection.client().at(connection.endpoints[name])
-        copy = DataCopy(name, as_hex(status.cluster_id), members=members, leader=status.leader)
-        survey.add_running(replace(copy, revision=status.revision), client)
+        copy = DataCopy(
+            name, as_hex(status.cluster_id), "", members, content=Content(status.revision)
+        )
+        survey.add_running(copy.with_process(leader=status.leader), client)
 
 
 def copy_of_source(source: RestoreSource, manifest: Manifest | None) -> DataCopy:
@@ -113,18 +114,18 @@ def copy_of_source(source: RestoreSource, manifest: Manifest | None) -> DataCopy
     is the modification time of the file, or None if there is no such file.
     """
     kind = CopyKind.KEPT if split_name(source.name) else CopyKind.BACKUP
-    copy = DataCopy(source.name, "", revision=source.revision, kind=kind)
+    copy = DataCopy(source.name, "", kind=kind, content=Content(source.revision))
     if source.moment or source.name == RECORDED:
-        return replace(copy, time=source.moment.time if source.moment else None)
+        return copy.with_storage(time=source.moment.time if source.moment else None)
     is_of_recovery = Path(source.path).parent.name == RECOVERY  # its name is only a description
-    copy = replace(copy, reference=source.path if is_of_recovery else source.name)
+    copy = copy.with_storage(reference=source.path if is_of_recovery else source.name)
     if manifest is not None:
-        return replace(copy, time=manifest.taken_at, keys=manifest.keys)
+        return copy.with_storage(time=manifest.taken_at).with_content(keys=manifest.keys)
     if taken_at := time_in(source.name):
-        return replace(copy, time=taken_at)
+        return copy.with_storage(time=taken_at)
     with suppress(OSError):
         written = datetime.fromtimestamp(Path(source.name).stat().st_mtime, UTC)
-        return replace(copy, time=written, note="age of the file")
+        return copy.with_storage(time=written, is_time_of_file=True)
     return copy
 
 
@@ -149,7 +150,7 @@ async def loss_by_restore(
     await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
     for name in unreadable:
-        survey.inventory.add(DataCopy(name, "", note="files deleted or moved"))
+        survey.add(DataCopy(name, ""), "files deleted or moved")
         survey.may_serve[name] = True
         present.append(survey.row(name))
     serving = survey.accepting_writes()
@@ -176,7 +177,7 @@ def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
     candidates = [described_by(backup, backup.name) for backup in last]
     end = newest.recorded
     if end and newest.recording_is_newer and end.last != used.revision:
-        candidates.append(replace(recording("", end.last), time=end.until))
+        candidates.append(recording("", end.last).with_storage(time=end.until))
     return with_newer_copies(loss, candidates)
 
 
@@ -211,25 +212,30 @@ async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> Non
             survey.add_cause(name, DataTrouble.DAMAGED, "; ".join(reading.damage))
         elif reading.failure:
             survey.add_cause(name, DataTrouble.UNUSABLE if reading.log else DataTrouble.MISSING)
-    stopped = [survivor.name for survivor in collector.usable if not survivor.running]
+    stopped = [survivor.name for survivor in collector.usable if not survivor.runs]
     await survey.add_stopped(stopped)  # for the age of their data
     for survivor in collector.usable:
         copy = survey.copies.get(survivor.name, DataCopy(survivor.name, ""))
-        keys = None if survivor.certain is None else survivor.certain + survivor.doubtful
-        add_survivor(survey, replace(copy, keys=keys, runs=survivor.running, note=""), survivor)
+        data = survivor.salvaged
+        keys = None if data.certain is None else data.certain + data.doubtful
+        add_survivor(
+            survey, copy.with_content(keys=keys).with_process(runs=survivor.runs), survivor
+        )
     for backup in collector.backups:
-        add_survivor(survey, backup.copy, backup)
+        add_survivor(survey, backup, backup)
     survey.add_stored(collector.stored, collector.old.id, SHOWN_BACKUPS)
 
 
-def add_survivor(survey: LossSurvey, copy: DataCopy, survivor: Survivor) -> None:
+def add_survivor(survey: LossSurvey, copy: DataCopy, survivor: DataCopy) -> None:
     """Add a copy with what its snapshot shows: the cluster ID, the revision and that of auth."""
-    path = Path(survivor.source.path)
-    copy = replace(copy, cluster_id=survivor.copy.cluster_id, revision=survivor.source.revision)
+    path = Path(survivor.salvaged.source.path)
+    copy = replace(
+        copy.with_content(revision=survivor.salvaged.revision), cluster_id=survivor.cluster_id
+    )
     with suppress(OSError, Corrupt), BoltFile.open(path) as database:
         tables = read_tables(database)
-        has_auth = copy.has_auth or tables.auth_enabled  # a salvage may have turned it off
-        copy = replace(copy, auth_revision=tables.auth_revision, has_auth=has_auth)
+        has_auth = copy.content.has_auth or tables.auth_enabled  # a salvage may have turned it off
+        copy = copy.with_content(auth_revision=tables.auth_revision, has_auth=has_auth)
     survey.add_snapshot(copy, path)
 
 
@@ -241,14 +247,14 @@ def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecisi
     returned unchanged.
     """
     chosen = decision.chosen
-    if chosen is None or decision.lost or decision.history or not chosen.copy.cluster_id:
+    if chosen is None or decision.lost or decision.history or not chosen.cluster_id:
         return decision
-    used, revision = loss.copy(chosen.name), chosen.source.revision
+    used, revision = loss.copy(chosen.name), chosen.salvaged.revision
     further = [
         copy
         for copy in loss.copies
         if copy.origin is CopyOrigin.KEPT
-        and copy.cluster_id == chosen.copy.cluster_id
+        and copy.cluster_id == chosen.cluster_id
         and ((copy.revision or 0) > revision or copy.has_later_users(used))
     ]
     if not further:
@@ -259,16 +265,16 @@ def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecisi
     return replace(decision, lost=(lost,))
 
 
-def heads_of_histories(survivors: Collection[Survivor]) -> list[str]:
+def heads_of_histories(survivors: Iterable[DataCopy], compared: Copies) -> list[str]:
     """Name one survivor of each history, the highest revision first.
 
     A survivor is left out if one that is named before it is known to contain its writes.
     """
-    heads: list[Survivor] = []
+    heads: list[DataCopy] = []
     for survivor in sorted(
-        survivors, key=lambda survivor: (-survivor.source.revision, survivor.name)
+        survivors, key=lambda survivor: (-survivor.salvaged.revision, survivor.name)
     ):
-        if not any(compare(head.copy, survivor.copy) is Relation.CONTAINS for head in heads):
+        if not any(compared.compare(head, survivor) is Relation.CONTAINS for head in heads):
             heads.append(survivor)
     return [survivor.name for survivor in heads]
 
@@ -286,16 +292,16 @@ async def loss_by_decision(
     """
     serving, conflicts = survey.accepting_writes(), tuple(collector.conflicts)
     if decision.rivals:
-        names = heads_of_histories(decision.rivals)
+        names = heads_of_histories(decision.rivals, collector.members)
         if len(names) < 2:
             names = [rival.name for rival in decision.rivals]
         pairs = [(other, kept) for kept, other in permutations(names, 2)]
         report = await survey.report("", pairs, None)
         return replace(report, open_ended=serving, follows_table=True, conflicts=conflicts)
     used = decision.chosen.name if decision.chosen else ""
-    others = heads_of_histories(decision.given_up)
+    others = heads_of_histories(decision.given_up, collector.members)
     if decision.takes_file and decision.source and collector.base:
-        used, others = decision.source.name, heads_of_histories(collector.usable)
+        used, others = decision.source.name, heads_of_histories(collector.usable, collector.members)
         copy = copy_of_source(decision.source, collector.base.manifest)
         survey.add_snapshot(copy, Path(decision.source.path))
     elif decision.chosen:
@@ -307,7 +313,7 @@ async def loss_by_decision(
 
 
 def best_unused_copy(
-    collector: SurvivorCollector, decision: SourceDecision, in_use: Survivor
+    collector: SurvivorCollector, decision: SourceDecision, in_use: DataCopy
 ) -> list[str]:
     """Return the name of the one copy that best shows what `in_use` lacks, or an empty list.
 
@@ -318,10 +324,10 @@ def best_unused_copy(
     if not decision.history:
         copies += collector.backups
     unused = [copy for copy in copies if copy.name != in_use.name and copy not in decision.given_up]
-    ahead = [copy for copy in unused if copy.source.revision > in_use.source.revision]
+    ahead = [copy for copy in unused if copy.salvaged.revision > in_use.salvaged.revision]
     if ahead:
-        return heads_of_histories(ahead)[:1]
-    return heads_of_histories(unused)[:1] if decision.lost else []
+        return heads_of_histories(ahead, collector.members)[:1]
+    return heads_of_histories(unused, collector.members)[:1] if decision.lost else []
 
 
 async def loss_by_recovery(

@@ -28,10 +28,9 @@ from etcdpilot.libs.snapshot.samples import (
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import DataCopy, Process, Salvaged
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing import restore_source
@@ -95,16 +94,16 @@ class MemberSalvage:
         )
         return folder / saved.manifest.snapshot_name
 
-    async def from_snapshot(self, name: str) -> Survivor:
+    async def from_snapshot(self, name: str) -> DataCopy:
         """Take and verify a snapshot of a running member, and return it as a survivor."""
         path = await self.download_snapshot(name)
         with BoltFile.open(path) as database:
             progress, writes = read_progress(database), newest_writes(database)
         note = "Its files could not be used completely, so this is its snapshot."
         source = await self.verify(name, path)
-        survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
+        data = Salvaged(source, progress.term, progress.consistent_index, note, writes=writes)
         # The SHA-256 of this snapshot is of pages that may have been damaged before.
-        return self.with_evidence(replace(survivor, writes=writes, are_values_checked=False))
+        return self.with_evidence(name, replace(data, are_values_checked=False))
 
     @asynccontextmanager
     async def fetching(self) -> AsyncIterator[None]:
@@ -128,7 +127,7 @@ class MemberSalvage:
         folder = recovery_folder(self.state) / name
         return await folders.enter_async_context(copy_of_data(self.driver(name), folder))
 
-    async def from_copy(self, name: str) -> Survivor:
+    async def from_copy(self, name: str) -> DataCopy:
         """Copy a member's data directory, salvage the copy, and return the result as a survivor.
 
         Raise an EtcdpilotError if that fails. The damage seen on its host is noted in any case.
@@ -147,7 +146,7 @@ class MemberSalvage:
             what = f"The data of {name} cannot be read."
             raise HostFailed(name, what, why=f"{error.strerror}.") from error
 
-    async def read_copy(self, name: str, data: Path) -> Survivor:
+    async def read_copy(self, name: str, data: Path) -> DataCopy:
         """Salvage the copied data directory of a member, and note its log, v2 keys and damage."""
         reading = self.readings[name]
         log = reading.log = await asyncio.to_thread(log_end, data / "member" / "wal")
@@ -181,7 +180,7 @@ class MemberSalvage:
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
-    ) -> tuple[Salvage, Survivor]:
+    ) -> tuple[Salvage, DataCopy]:
         """Salvage a member's copied data into the snapshot `out`; return report and survivor.
 
         A `base` fills the gaps. Raise ClusterFailed if the data gives nothing, or is not of this
@@ -213,12 +212,10 @@ class MemberSalvage:
         if not self.old.may_own(result):
             reading.log, reading.is_incomplete = LogEnd(), False
             raise ClusterFailed("It is not used.", why="It is the data of another cluster.")
-        survivor = Survivor(
-            name,
-            name in self.running,
+        salvaged = Salvaged(
+            await self.verify(name, out),
             result.term,
             result.consistent_index,
-            await self.verify(name, out),
             " ".join(result.notes),
             is_exact=result.is_consistent,
             certain=result.certain,
@@ -226,35 +223,33 @@ class MemberSalvage:
             lost=lost_revisions(result),
             base=base.name if base else "",
             are_values_checked=result.are_values_checked and not (base and base.unchecked),
-            is_committed=not result.uncommitted,
             uncommitted=result.uncommitted,
         )
         await reading.finish_examination()
         # Only committed writes count: those of a deposed leader were replaced by others.
         writes = () if reading.damage else report.writes
-        if survivor.is_exact and survivor.is_committed:
+        if salvaged.is_exact and not salvaged.uncommitted:
             with BoltFile.open(out) as database:
                 writes = newest_writes(database)
-        return result, self.with_evidence(replace(survivor, writes=writes))
+        return result, self.with_evidence(name, replace(salvaged, writes=writes))
 
-    def with_evidence(self, survivor: Survivor) -> Survivor:
+    def with_evidence(self, name: str, salvaged: Salvaged) -> DataCopy:
         """Return the survivor with the IDs, log and revision by which copies are compared.
 
         These come from the member's files, but a salvage may reach further than etcd can read them.
         """
-        name, revision = survivor.name, survivor.source.revision
         reading = self.readings[name]
         report = reading.report or DataReport()
-        log = replace(report.log, last=max(report.log.last, survivor.index))
-        log = replace(log, term=max(log.term, survivor.term))
-        report = replace(report, log=log, revision=revision, unapplied=0)
+        log = replace(report.log, last=max(report.log.last, salvaged.index))
+        log = replace(log, term=max(log.term, salvaged.term))
+        report = replace(report, log=log, revision=salvaged.revision, unapplied=0)
         report = replace(report, has_v2_keys=bool(reading.v2_keys))
         if report.has_no_write:  # the salvage also has what was only in the WAL
-            with BoltFile.open(Path(survivor.source.path)) as database:
+            with BoltFile.open(Path(salvaged.source.path)) as database:
                 tables = read_tables(database)
             report = replace(report, has_keyless_writes=tables.has_keyless_writes)
         copy = DataCopy(name, report.cluster_id or self.old.id).with_files(report)
-        return replace(survivor, copy=copy)
+        return replace(copy, process=Process(runs=name in self.running), snapshot=salvaged)
 
     async def verify(self, name: str, path: Path) -> RestoreSource:
         """Verify the snapshot of a member's data, and return it as the source of a restore."""

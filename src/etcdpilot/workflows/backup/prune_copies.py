@@ -112,7 +112,7 @@ class CopyPruner:
         if restore and self.is_source(copy, restore):
             return JudgedCopy(copy, NOT_READ, Hold.RESTORE)
         try:
-            answer = await self.inspect(copy.kept, copy.problem)
+            answer = await self.inspect(copy.kept, copy.storage.problem)
         except HostFailed as error:
             return JudgedCopy(copy, NOT_READ, Hold.FAILED, (error.summary,))
         if answer.hold:
@@ -137,7 +137,7 @@ class CopyPruner:
         copy, site = judged.copy, self.site_of(judged.copy.kept)
         may_be_foreign = copy.kept.reason in (BY_HAND, BY_DESTROY, OF_EARLIER_CLUSTER)
         if isinstance(judged.counts, Unknown):
-            return may_be_foreign or not copy.problem
+            return may_be_foreign or not copy.storage.problem
         is_beside = (
             site and site.access.sees_machine and not is_below(copy.kept.path, site.place.data)
         )
@@ -162,10 +162,12 @@ class CopyPruner:
                 async with readable(fetched) as snapshot:
                     counts = await count_differences(snapshot.path, other, seconds=None)
         except EtcdpilotError as error:
-            why = Unknown(copy.problem or error.summary.removesuffix("."))
+            why = Unknown(copy.storage.problem or error.summary.removesuffix("."))
             return JudgedCopy(copy, why, v2_keys=v2_keys)
-        partly = f"Only what could be salvaged was compared: {copy.problem}."
-        return JudgedCopy(copy, counts, notes=(partly,) if copy.problem else (), v2_keys=v2_keys)
+        partly = f"Only what could be salvaged was compared: {copy.storage.problem}."
+        return JudgedCopy(
+            copy, counts, notes=(partly,) if copy.storage.problem else (), v2_keys=v2_keys
+        )
 
     def opened(self, copy: DataCopy) -> AbstractAsyncContextManager[BackupInput]:
         if site := self.site_of(copy.kept):

@@ -22,9 +22,10 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance, open_topic
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.reports.histories import History, contested, sides_of
-from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES, Survivor
+from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES
 from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.copies import AffectedMembers
@@ -41,7 +42,7 @@ from etcdpilot.planning.commands.recover_quorum import (
     raft_group,
     survivors_among,
 )
-from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide, rivals_among
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose, rivals_among
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.restores import begun, note_planned, unfinished
@@ -89,7 +90,7 @@ class QuorumRecovery:
     options: RestoreOptions
     member: str | None
     report: Callable[[str], None]
-    show: Callable[[SurvivorCollector, Survivor | None], None]
+    show: Callable[[SurvivorCollector, DataCopy | None], None]
     base: BackupInput | None = None
     consent: Consent = NO_CONSENT
     collector: SurvivorCollector | None = None
@@ -208,7 +209,7 @@ class QuorumRecovery:
             exports_v2=await counts_on_v2_export(context, collector),
         )
         all_logs = collector.logs  # the decision drops those of the other histories
-        decision = decide(collector.candidates(), wish)
+        decision = choose(collector.candidates(), wish)
         collector.loss = await loss_by_recovery(
             context, inputs, collector, decision, self.options.lost
         )
@@ -224,7 +225,7 @@ class QuorumRecovery:
         if separate and self.decision.history:
             old_logs = self.with_given_up_logs(old_logs, all_logs)
         accepted = self.decision.loss.sentences
-        return replace(survivor.source, accepted_loss=accepted, old_logs=old_logs)
+        return replace(survivor.salvaged.source, accepted_loss=accepted, old_logs=old_logs)
 
     async def collect_survivors(
         self,
@@ -285,7 +286,7 @@ class QuorumRecovery:
         wish: SourceWish,
         inputs: PlanningInput,
         earlier: OldLogs | None,
-    ) -> Survivor | None:
+    ) -> DataCopy | None:
         """Show the decision, and return the survivor whose data is restored.
 
         Raise an error if no data is usable, or the user has not chosen a history or accepted the
@@ -322,7 +323,7 @@ class QuorumRecovery:
         If a majority can start with its data and no recovery is that far, raise Refused: none is
         needed.
         """
-        if rivals_among(collector.usable, collector.logs):
+        if rivals_among(collector.members, collector.logs):
             return False  # an election would choose between their histories
         lost = still_lost(inputs, self.options, earlier)
         empty = {name for name, each in collector.readings.items() if each.failure and not each.log}
@@ -342,7 +343,7 @@ class QuorumRecovery:
         self.needs_copies = True
         if self.collector is not None:
             read = self.collector
-            old_data = sides_of_survivors(read.usable, read.logs_left_out, read.old.id)
+            old_data = sides_of_survivors(read.members, read.logs_left_out, read.old.id)
             examined = [survivor.name for survivor in read.usable]
             logs = self.restore.source.old_logs
             used = logs.member if logs else ""

@@ -8,8 +8,7 @@ from etcdpilot.model.code_names import SPLIT_BRAIN, WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.lost_writes import LossKind
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.reports.copies import as_shown
-from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.reports.copies import DataCopy, as_shown
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish
@@ -76,7 +75,7 @@ def require_named_backup(
     """Raise Refused if only --accept-data-loss would prefer a backup to a newer kept copy."""
     chosen = decision.chosen
     is_by_option = options.accept_data_loss and options.shown_loss is None
-    if is_by_option and collector.loss and chosen and not chosen.copy.kind.has_log:
+    if is_by_option and collector.loss and chosen and not chosen.kind.has_log:
         is_named = collector.base is not None and collector.base.name == chosen.name
         if not is_named:
             to_backup = way_to_restore(chosen.name, options.lost)
@@ -98,7 +97,9 @@ def advice_against_loss(
     assert source is not None
     if wish.member and (wish.newer or decision.lacks_stored):
         return Remedy("To use the newest data instead:", recovery_command(options, None))
-    ahead = [name for name, log in collector.logs_left_out.items() if log.goes_beyond(source)]
+    ahead = [
+        name for name, log in collector.logs_left_out.items() if log.goes_beyond(source.salvaged)
+    ]
     if ahead and not wish.member:
         others = tuple(name for name in options.lost if name not in ahead)
         return Remedy(
@@ -146,7 +147,7 @@ def require_same_choice(state: StateFolder, named: Collection[str]) -> None:
             )
 
 
-def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Refused:
+def choice_refusal(choices: Collection[DataCopy], options: RestoreOptions) -> Refused:
     """Return the refusal that lists separate histories, each with the command that keeps it.
 
     A person must choose, because the longer history need not be the right one.
@@ -154,8 +155,8 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
     summaries, commands = [], []
     for survivor in choices:
         summaries.append(
-            f"{survivor.name}: {plural(survivor.certain or 0, 'certain key')}, "
-            f"last revision {survivor.source.revision}, raft index {survivor.index}"
+            f"{survivor.name}: {plural(survivor.salvaged.certain or 0, 'certain key')}, "
+            f"last revision {survivor.salvaged.revision}, raft index {survivor.salvaged.index}"
         )
         commands.append(recovery_command(options, survivor.name))
     refusal = Refusal(
@@ -165,7 +166,7 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
         SPLIT_BRAIN,
         recovery=recovery_command(options, None),
     )
-    copies = [as_shown(survivor.copy)._asdict() for survivor in choices]
+    copies = [as_shown(survivor)._asdict() for survivor in choices]
     return refusal.error.with_facts(copies=copies)
 
 

@@ -36,11 +36,20 @@ from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.record_conflicts import RecordConflict
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import (
+    Content,
+    Copies,
+    CopyKey,
+    CopyKind,
+    DataCopy,
+    Relations,
+    Salvaged,
+    Storage,
+)
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may_be_base
+from etcdpilot.model.reports.survivors import loses_least, losses, may_be_base
 from etcdpilot.model.state.old_logs import LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing import restore_source
@@ -77,13 +86,18 @@ class SurvivorCollector(MemberSalvage):
     named: str | None = None
     find_stored: Callable[[], Awaitable[Inventory]] | None = None
     stored: Inventory = field(default_factory=Inventory)
-    backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
-    usable: list[Survivor] = field(default_factory=list)  # the best snapshot of each member
-    only_compared: list[Survivor] = field(default_factory=list)  # stored copies that are no source
+    backups: list[DataCopy] = field(default_factory=list)  # the stored copies that were read
+    usable: list[DataCopy] = field(default_factory=list)  # the best snapshot of each member
+    only_compared: list[DataCopy] = field(default_factory=list)  # stored copies that are no source
+    relations: dict[CopyKey, Relations] = field(default_factory=dict)
     conflicts: list[RecordConflict] = field(default_factory=list)
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
-    given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
+    given_up: dict[Path, DataCopy] = field(default_factory=dict)  # by where each will be saved
     loss: LossReport | None = None  # of the decision that is shown
+
+    @property
+    def members(self) -> Copies:
+        return Copies(tuple(self.usable), self.relations)
 
     @property
     def logs(self) -> dict[str, LogEnd]:
@@ -182,7 +196,7 @@ class SurvivorCollector(MemberSalvage):
         options = (dict(member.options) for member in members if member.name == name)
         return any(map(may_delay_commits, options))
 
-    def keep_if_better(self, new: Survivor) -> bool:
+    def keep_if_better(self, new: DataCopy) -> bool:
         """Replace a member's snapshot by `new` if that loses less, and tell whether it did."""
         earlier = [survivor for survivor in self.usable if survivor.name == new.name]
         if loses_least((*earlier, new)) is not new:
@@ -195,7 +209,7 @@ class SurvivorCollector(MemberSalvage):
     @property
     def has_gaps(self) -> bool:
         """Tell whether the best snapshot lacks writes, or none exists, and a WAL may add some."""
-        best = best_source(self.usable, self.backups)
+        best = best_source(self.members, self.backups)
         is_lacking = best is None or any(losses(best, self.logs, self.old.voters))
         return is_lacking and bool(self.incomplete)
 
@@ -204,11 +218,11 @@ class SurvivorCollector(MemberSalvage):
 
         This ends once no gap is left, and yields lines of progress.
         """
-        for other in sorted(self.usable, key=lambda each: -each.index):
+        for other in sorted(self.usable, key=lambda each: -each.salvaged.index):
             base = as_base(other, f"the data of {other.name}")
             names = []
             for name in self.incomplete:
-                if name != other.name and may_be_base(other, self.logs[name]):
+                if name != other.name and may_be_base(other.salvaged, self.logs[name]):
                     names.append(name)
             async for activity in self.try_base(base, names):
                 yield activity
@@ -228,9 +242,9 @@ class SurvivorCollector(MemberSalvage):
             async for activity in self.try_base(base, self.incomplete):
                 yield activity
         named = [survivor for survivor in self.usable if survivor.name == self.named]
-        member = best_source(named or self.usable, ())
-        ranked = self.stored.ranked(member.copy.cluster_id if member else self.old.id)
-        complete_to = member.source.revision if member and not self.has_gaps else 0
+        member = best_source(self.members.only(named or self.usable))
+        ranked = self.stored.ranked(member.cluster_id if member else self.old.id)
+        complete_to = member.salvaged.revision if member and not self.has_gaps else 0
         for copy in self.worth_opening(ranked, complete_to):
             yield f"reading {copy.name}"
             with self.stored.examining(copy.name):
@@ -242,7 +256,7 @@ class SurvivorCollector(MemberSalvage):
                     ):
                         yield activity
                 self.backups.append(backup)
-                if (fits or backup.source.revision <= complete_to) and not self.has_gaps:
+                if (fits or backup.salvaged.revision <= complete_to) and not self.has_gaps:
                     return
 
     def worth_opening(self, ranked: Iterable[DataCopy], complete_to: int) -> list[DataCopy]:
@@ -257,7 +271,7 @@ class SurvivorCollector(MemberSalvage):
                 useful.append(copy)
         return useful[:MOST_OPENED]
 
-    async def open_stored(self, copy: DataCopy, member: Survivor | None) -> Survivor:
+    async def open_stored(self, copy: DataCopy, member: DataCopy | None) -> DataCopy:
         """Fetch, verify and keep a stored copy, and return it as a survivor.
 
         Recorded changes have no raft position, so theirs is derived from that of `member`.
@@ -273,11 +287,14 @@ class SurvivorCollector(MemberSalvage):
             progress, writes = read_progress(database), newest_writes(database)
         term, index = progress.term, progress.consistent_index
         if copy.kind is CopyKind.RECORDING and member:  # each revision has taken an entry
-            term, index = member.term, member.index + source.revision - member.source.revision
-        source, copy = replace(source, path=str(path)), replace(copy, revision=source.revision)
-        note = " ".join(file.notes)
-        backup = Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
-        return replace(backup, are_values_checked=source.has_checksum and not source.unchecked)
+            term, index = (
+                member.salvaged.term,
+                member.salvaged.index + source.revision - member.salvaged.revision,
+            )
+        data = Salvaged(replace(source, path=str(path)), term, index, " ".join(file.notes))
+        is_checked = source.has_checksum and not source.unchecked
+        data = replace(data, writes=writes, are_values_checked=is_checked)
+        return replace(copy.with_content(revision=source.revision), snapshot=data)
 
     async def try_base(self, base: BackupInput, names: Iterable[str]) -> AsyncIterator[str]:
         """Apply the WAL of each named member to the snapshot `base`, until no gap is left.
@@ -299,7 +316,7 @@ class SurvivorCollector(MemberSalvage):
                 continue
             place = self.snapshot_path(name)
             if self.keep_if_better(
-                replace(survivor, source=replace(survivor.source, path=str(place)))
+                survivor.with_snapshot(source=replace(survivor.salvaged.source, path=str(place)))
             ):
                 rename_durably(trial, place)
 
@@ -310,9 +327,9 @@ class SurvivorCollector(MemberSalvage):
         """
         anchors: set[int] = set()
         for survivor in self.usable:
-            anchors.update(survivor.copy.log.anchors)
+            anchors.update(survivor.log.anchors)
         for position, survivor in enumerate(self.usable):
-            copy, reading = survivor.copy, self.readings[survivor.name]
+            copy, reading = survivor, self.readings[survivor.name]
             missing = anchors - copy.log.marks.keys()
             if not (reading.folder and reading.report and missing):
                 continue
@@ -321,7 +338,7 @@ class SurvivorCollector(MemberSalvage):
             except OSError:  # as without that file, the keys decide
                 continue
             log = replace(copy.log, marks={**older.marks, **copy.log.marks})
-            self.usable[position] = replace(survivor, copy=replace(copy, log=log))
+            self.usable[position] = replace(survivor, log=log)
 
     async def cross_check(self) -> AsyncIterator[str]:
         """Compare all copies in every record, and correct the members' damaged ones.
@@ -356,7 +373,7 @@ class SurvivorCollector(MemberSalvage):
         These are the user's file and, without a later backup, the one that the cluster was restored
         from: a restore keeps the revision of each key.
         """
-        is_unchecked = not all(survivor.are_values_checked for survivor in self.usable)
+        is_unchecked = not all(survivor.salvaged.are_values_checked for survivor in self.usable)
         names = {self.base.name} if self.base and (is_unchecked or self.base.unchecked) else set()
         if is_unchecked and not self.backups and (restore := last_restore(self.state)):
             names.add(restore.source.name)
@@ -370,22 +387,18 @@ class SurvivorCollector(MemberSalvage):
         person chooses between them.
         """
         everyone = (*self.usable, *self.backups)
-        exact = {survivor.name for survivor in self.usable if survivor.is_exact}
+        exact = {survivor.name for survivor in self.usable if survivor.salvaged.is_exact}
         unsettled = ({each.member, each.other} for each in self.conflicts if not each.is_corrected)
         contradicting = [names for names in unsettled if names <= exact]
 
-        def with_samples(own: Survivor) -> Survivor:
-            """Return the survivor with a note of which other snapshots have its newest writes."""
+        for own in everyone:
             samples = {}
             for other in everyone:
                 if {own.name, other.name} in contradicting:
                     samples[other.name] = Relation.DIFFERS
                 elif other is not own:
                     samples[other.name] = compare_writes(other, own)
-            return replace(own, copy=replace(own.copy, samples=samples))
-
-        self.usable = list(map(with_samples, self.usable))
-        self.backups = list(map(with_samples, self.backups))
+            self.relations[own.key] = Relations(samples)
 
     def require_copies(self) -> None:
         """Raise the HostFailed of the first member whose files could not be copied, if any."""
@@ -406,7 +419,9 @@ class SurvivorCollector(MemberSalvage):
                 self.readings[name].log = log
         if logs.member not in (*self.logs, *self.stored.copies) and Path(earlier.path).exists():
             self.usable.append(
-                Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
+                DataCopy(
+                    logs.member, "", snapshot=Salvaged(earlier, logs.used.term, logs.used.index)
+                )
             )
 
     def candidates(self) -> SourceCandidates:
@@ -414,7 +429,7 @@ class SurvivorCollector(MemberSalvage):
         names = [survivor.name for survivor in self.usable]
         voters = {name: self.voters_by(name) for name in ("", *names)}
         return SourceCandidates(
-            self.usable,
+            self.members,
             self.written_logs(),
             self.backups,
             self.stored.ranked(""),
@@ -435,7 +450,9 @@ class SurvivorCollector(MemberSalvage):
             if name not in self.stored.copies and name not in self.stored.no_snapshots:
                 parts = BACKUP_NAME.fullmatch(name)
                 revision = int(parts[2]) if parts else None
-                unread.append(DataCopy(name, "", revision=revision, problem=why))
+                unread.append(
+                    DataCopy(name, "", content=Content(revision), storage=Storage(problem=why))
+                )
         return unread
 
     def voters_by(self, name: str) -> frozenset[str]:
@@ -445,7 +462,7 @@ class SurvivorCollector(MemberSalvage):
     def keep_only(self, decision: SourceDecision) -> None:
         """Forget the logs of the given-up histories, and note where to save their data."""
         for survivor in decision.given_up:
-            file = f"{survivor.name}-{survivor.source.sha256[:8]}.db".replace(" ", "-")
+            file = f"{survivor.name}-{survivor.salvaged.source.sha256[:8]}.db".replace(" ", "-")
             self.given_up[self.state.root / "set-aside" / file] = survivor
         if decision.history:
             for name in self.readings.keys() - set(decision.history):
@@ -456,27 +473,32 @@ class SurvivorCollector(MemberSalvage):
 
         The term of such a log means nothing.
         """
-        empty = {survivor.name for survivor in self.usable if survivor.copy.has_no_write}
+        empty = {survivor.name for survivor in self.usable if survivor.has_no_write}
         return {name: log for name, log in self.logs.items() if name not in empty}
 
     def save_given_up(self, keyring: Keyring, cluster: str) -> None:
         """Save the snapshots of the histories that are given up, encrypted like the backups."""
         for path, survivor in self.given_up.items():
             if not path.exists():
-                plain = Path(survivor.source.path)
+                plain = Path(survivor.salvaged.source.path)
                 keep_snapshot(plain, path, keyring.sealing(), cluster, plain_name(survivor.name))
 
-    def old_logs(self, cluster_id: str, source: Survivor) -> OldLogs:
+    def old_logs(self, cluster_id: str, source: DataCopy) -> OldLogs:
         """Return a record of how far `source` and each readable log go, to notice later writes."""
         readable = (
             (name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index
         )
-        return OldLogs(cluster_id, source.name, LogEnd(source.term, source.index), tuple(readable))
+        return OldLogs(
+            cluster_id,
+            source.name,
+            LogEnd(source.salvaged.term, source.salvaged.index),
+            tuple(readable),
+        )
 
     def discard(self) -> None:
         """Delete all copies that were made. The members' own data is not changed."""
         for survivor in self.usable:
-            copy = Path(survivor.source.path)
+            copy = Path(survivor.salvaged.source.path)
             copy.unlink(missing_ok=True)
             manifest_path(copy).unlink(missing_ok=True)
             with suppress(OSError):  # other backups are there
@@ -485,7 +507,9 @@ class SurvivorCollector(MemberSalvage):
         shutil.rmtree(recovery_folder(self.state), ignore_errors=True)
 
 
-def as_base(copy: Survivor, name: str) -> BackupInput:
+def as_base(copy: DataCopy, name: str) -> BackupInput:
     """Return the snapshot of a copy as the base for the WAL of a member."""
-    unchecked = "" if copy.are_values_checked else f"The values in {name} have no checksum."
-    return BackupInput(Path(copy.source.path), name, unchecked=unchecked)
+    unchecked = (
+        "" if copy.salvaged.are_values_checked else f"The values in {name} have no checksum."
+    )
+    return BackupInput(Path(copy.salvaged.source.path), name, unchecked=unchecked)

@@ -27,7 +27,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import NO_COPIES, DataCopy
 from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
@@ -240,7 +240,7 @@ async def with_clearance_checked(
     consent does not cover is read. Data that the consent names as unread adds a warning.
     """
     clearance = plan.clearance if isinstance(plan.clearance, Clearance) else None
-    copies: Sequence[DataCopy] = ()
+    copies = NO_COPIES
     uncovered = checks.uncovered(affected, clearance)
     if uncovered:
         evidence = await evidence_for_plan(context, AffectedMembers(set_aside=uncovered))
@@ -318,7 +318,7 @@ def unread_data_refusal(
     """Build the refusal to set data aside whose files could not be read, with the ways on."""
     names = listed(tuple(copy.name for copy in copies))
     what = f"The data of {names} could not be read, so it may have writes that the others lack."
-    why = "\n".join(f"{copy.name}: {copy.problem}." for copy in copies)
+    why = "\n".join(f"{copy.name}: {copy.storage.problem}." for copy in copies)
     remedy = Remedy("Run the same command again when it can be read.")
     if context.repair_id:
         remedy = Remedy(remedy, "To set it aside unread:", Command("repair --accept-data-loss"))
@@ -365,7 +365,7 @@ async def evidence_for_plan(
     copies = await reader.take(silent_members)
     in_volumes = {each.name for each in context.volume_copies}
     others = (each for each in copies if each.url or each.name not in in_volumes)
-    return replace(evidence, copies=(*others, *context.volume_copies))
+    return replace(evidence, copies=copies.only(others) + context.volume_copies)
 
 
 def before_moves(places: Sequence[MemberLocation], steps: Sequence[object]) -> list[MemberLocation]:

@@ -5,11 +5,9 @@ being given up for it. A learner does not vote. So if the plan gives up no write
 the promotion has to wait. `applying/late_comparison.py` then compares.
 """
 
-from collections.abc import Sequence
-
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import Copies, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner
@@ -52,18 +50,21 @@ async def large_voters(plan: Plan, context: ClusterContext) -> tuple[str, ...]:
     return tuple(sorted(statuses)) if is_large and len(statuses) > 1 else ()
 
 
-def gives_up_no_write(plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy]) -> bool:
+def gives_up_no_write(plan: Plan, affected: AffectedMembers, copies: Copies) -> bool:
     """Tell whether the data of each member that leaves was read, and has no write of its own."""
     for name in affected.set_aside | affected.removed:
         own = [copy for copy in copies if is_among(copy, (name,))]
         if not own:
             return False
-        if not all(copy.has_no_write or is_of_failed_voter(copy, plan, affected) for copy in own):
+        written = (copy for copy in own if not copy.has_no_write)
+        if not all(is_of_failed_voter(copy, copies, plan, affected) for copy in written):
             return False
     return True
 
 
-def is_of_failed_voter(copy: DataCopy, plan: Plan, affected: AffectedMembers) -> bool:
+def is_of_failed_voter(
+    copy: DataCopy, copies: Copies, plan: Plan, affected: AffectedMembers
+) -> bool:
     """Tell whether this is sound data of a voter that is down, and the quorum has all its writes.
 
     A comparison of the voters does not read such data, so it can as well follow the renaming. The
@@ -71,5 +72,5 @@ def is_of_failed_voter(copy: DataCopy, plan: Plan, affected: AffectedMembers) ->
     plan compares first, instead of filling another learner in vain.
     """
     down = [name for name in affected.removed if plan.start.state_of(name) not in WORKING]
-    is_contained = copy.fate is Relation.CONTAINS and not (copy.missing_in or copy.is_damaged)
-    return is_among(copy, down) and not copy.leader and is_contained
+    is_contained = copies.fate(copy) is Relation.CONTAINS and not copies.of(copy).missing_in
+    return is_among(copy, down) and is_contained and not (copy.leader or copy.storage.is_damaged)

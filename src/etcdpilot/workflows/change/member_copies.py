@@ -16,7 +16,7 @@ from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged
+from etcdpilot.model.reports.copies import Copies, CopyKind, DataCopy, Process, judged
 from etcdpilot.model.reports.histories import contested, histories_of
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
@@ -97,6 +97,7 @@ class ReadCopy(NamedTuple):
     copy: DataCopy
     data: DataReport | None = None
     is_related: bool = True  # a host may have members of several clusters
+    is_settled: bool = False
 
 
 @dataclass
@@ -112,7 +113,7 @@ class MemberReader:
     reads_volumes: bool = False
     one_reader: asyncio.Lock = field(default_factory=asyncio.Lock)  # each holds a WAL file
 
-    async def take(self, silent: Sequence[StartEvidence]) -> tuple[DataCopy, ...]:
+    async def take(self, silent: Sequence[StartEvidence]) -> Copies:
         """Return the judged copies of the members that respond, and of the `silent` ones.
 
         Clients may write meanwhile. So the copies that cannot change are read first: in the other
@@ -121,7 +122,7 @@ class MemberReader:
         from etcdpilot.observing.keys.separate_histories import (
             agree_on_keys,
             data_served_by,
-            with_samples,
+            search_for,
         )
 
         # 1. Read the files of stopped members, then those of members that run without a quorum.
@@ -145,9 +146,12 @@ class MemberReader:
         # 4. Search the other copies for the newest keys and log entries of each.
         newest = max((entry.copy.revision or 0 for entry in listed if entry.copy.leader), default=0)
         agree = await agree_on_keys(list(serving.values()), newest)
-        searches = [with_samples(entry.copy, entry.data, serving, agree=agree) for entry in listed]
-        copies = await asyncio.gather(*searches)
-        return judged(await self.with_logs(copies, serving))
+        searches = [search_for(entry.copy, entry.data, serving, agree=agree) for entry in listed]
+        relations = {}
+        for entry, searched in zip(listed, await asyncio.gather(*searches), strict=True):
+            relations[entry.copy.key] = replace(searched, is_settled=entry.is_settled)
+        copies = await self.with_logs([entry.copy for entry in listed], serving)
+        return judged(Copies(tuple(copies), relations))
 
     def client_at(self, url: str) -> CoreClient:
         """Return an etcd client for the member at this client URL, by its known route if any."""
@@ -163,13 +167,14 @@ class MemberReader:
     async def read(self, examination: StartEvidence) -> ReadCopy:
         """Read the files of one member. If they cannot be found, its copy has no place.
 
-        The copy has a `problem` if there is a shell beside the files, and reading them has failed.
+        The copy has a problem if there is a shell beside the files, and reading them has failed.
         """
         from etcdpilot.observing.starts.data_files import data_at
 
         data, runs = examination.data, bool(examination.runs)
         name = failed_member(examination, self.evidence).name
-        without_place = ReadCopy(DataCopy(name, "", runs=runs, is_detached=examination.is_detached))
+        process = Process(runs, is_detached=examination.is_detached)
+        without_place = ReadCopy(DataCopy(name, "", process=process))
         has_shell = False
         try:
             if isinstance(data, Unknown) and not examination.files:
@@ -178,9 +183,9 @@ class MemberReader:
                     data = await data_at(run, examination.location, runs=runs, turn=self.one_reader)
         except HostFailed as error:
             problem = error.summary.removesuffix(".") if has_shell else ""
-            return ReadCopy(replace(without_place.copy, problem=problem))
+            return ReadCopy(without_place.copy.with_storage(problem=problem))
         if isinstance(data, Unknown):
-            copy = replace(without_place.copy, problem=data.why if has_shell else "")
+            copy = without_place.copy.with_storage(problem=data.why if has_shell else "")
             return ReadCopy(await self.at_place(copy, examination.location))
         if examination.location.is_data_guessed and not data.value.has_wal:
             return without_place
@@ -188,28 +193,28 @@ class MemberReader:
         copy = await self.at_place(
             replace(without_place.copy, name=member.name), examination.location
         )
-        copy = await self.marked_if_returned(copy.with_files(data.value))
+        copy, is_settled = copy.with_files(data.value), False
+        if self.context is not None and copy.cluster_id in self.connection.former_ids:
+            copy = replace(copy, kind=CopyKind.RETURNED)
+            is_settled = await self.is_settled(copy, self.context.wanted.names)
         is_own = any(
             other.cluster_id == copy.cluster_id for other in answering_copies(self.evidence)
         )
-        return ReadCopy(copy, data.value, self.evidence.managed or member.is_supported or is_own)
+        is_related = self.evidence.managed or member.is_supported or is_own
+        return ReadCopy(copy, data.value, is_related, is_settled)
 
-    async def marked_if_returned(self, copy: DataCopy) -> DataCopy:
-        """Mark a copy from before a restore as returned, and as settled if it has no newer write.
+    async def is_settled(self, copy: DataCopy, members: Iterable[str]) -> bool:
+        """Tell whether a copy from before a restore has no newer write.
 
-        A restore sets the old data aside. If any of that has the last write of this copy, the
-        restore has kept it, or had the consent to give it up. Other copies are returned as they
-        are.
+        A restore sets the old data of its `members` aside. If any of that has the last write of
+        this copy, the restore has kept it, or had the consent to give it up.
         """
-        if self.context is None or copy.cluster_id not in self.connection.former_ids:
-            return copy
-        copy = replace(copy, kind=CopyKind.RETURNED)
-        for place in self.places_of(sorted(self.context.wanted.names)):
+        for place in self.places_of(sorted(members)):
             with suppress(HostFailed):
                 async with self.shell(place) as run, self.one_reader:
                     if await is_in_old_data(copy, run, place):
-                        return replace(copy, is_settled=True)
-        return copy
+                        return True
+        return False
 
     def as_served(self, copy: DataCopy, data: DataReport, read: Sequence[ReadCopy]) -> ReadCopy:
         """Combine what a responding member serves with the WAL that was read from its disk.
@@ -218,10 +223,12 @@ class MemberReader:
         """
         serves_v2 = copy.place is not None and "enable-v2" in copy.place.options
         serves_v2 |= self.context is not None and self.context.wanted.serves_v2
-        copy = replace(copy.with_files(replace(data, has_v2_keys=serves_v2)), runs=True)
-        for on_disk, _, _ in read:
+        copy = copy.with_files(replace(data, has_v2_keys=serves_v2)).with_process(runs=True)
+        for on_disk, *_ in read:
             if on_disk.member_id == copy.member_id and on_disk.place == copy.place:
-                copy = replace(copy, log=on_disk.log, has_no_write=on_disk.has_no_write)
+                copy = replace(copy, log=on_disk.log).with_content(
+                    has_no_write=on_disk.has_no_write
+                )
         return ReadCopy(copy, data)
 
     async def with_logs(
@@ -359,11 +366,12 @@ class MemberReader:
 
     async def at_place(self, copy: DataCopy, place: MemberLocation) -> DataCopy:
         """Add to a copy the place of its data, and the command that stops its member."""
+        copy = replace(copy, place=place)
         if self.spec_with(place.name) is None:
-            return replace(copy, place=place, stop=self.evidence.manager_of(place.name).stop)
+            return copy.with_process(stop=self.evidence.manager_of(place.name).stop)
         with suppress(HostFailed):
-            copy = replace(copy, stop=await self.driver(place.name).way_to_stop())
-        return replace(copy, place=place)
+            copy = copy.with_process(stop=await self.driver(place.name).way_to_stop())
+        return copy
 
 
 async def is_in_old_data(copy: DataCopy, run: RunScript, place: MemberLocation) -> bool:

@@ -18,6 +18,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
+from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import (
     ClientAccess,
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
     from etcdpilot.backups.save import Saved
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
-    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.state.generations import Generation
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
@@ -74,7 +74,7 @@ class ClusterContext:
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
     volumes: Mapping[str, MemberData] = field(default_factory=dict)  # by member, for those steps
-    volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
+    volume_copies: Copies = NO_COPIES  # of a chart, which only `repair` reads
     matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     access: ClientConfig | None = None  # the way to a cluster of which we have no records

@@ -75,7 +75,9 @@ class Inventory:
     def newest_first(self) -> list[DataCopy]:
         """Return the copies by their times. Those without one come last."""
         by_name = sorted(self.copies.values(), key=lambda each: each.name)
-        return sorted(by_name, key=lambda each: -each.time.timestamp() if each.time else 0)
+        return sorted(
+            by_name, key=lambda each: -each.storage.time.timestamp() if each.storage.time else 0
+        )
 
     def can_open(self, name: str) -> bool:
         """Tell whether the keys of this copy can be read."""

@@ -19,7 +19,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
-from etcdpilot.model.reports.copies import UNREAD, DataCopy
+from etcdpilot.model.reports.copies import UNREAD, Content, DataCopy
 from etcdpilot.model.reports.kept_copies import (
     SET_ASIDE,
     KeptPlace,
@@ -99,7 +99,7 @@ async def copies_at(
         except EtcdpilotError as error:
             why = error.summary
         if site.claim:
-            return [as_claim(replace(UNREAD, problem=why.removesuffix(".")), site)]
+            return [as_claim(UNREAD.with_storage(problem=why.removesuffix(".")), site)]
         unexamined[site.place.name] = why
         return []
 
@@ -138,7 +138,7 @@ async def files_at_site(run: RunScript, site: CopySite) -> list[tuple[KeptFiles,
 def as_claim(copy: DataCopy, site: CopySite) -> DataCopy:
     path = site.path_of(site.place.data)
     place = replace(copy.kept, member=site.place.name, path=path, reason=SET_ASIDE)
-    return replace(copy.kept_at(place), time=time_in_name(site.stamp), size=site.capacity)
+    return copy.kept_at(place).with_storage(time=time_in_name(site.stamp), size=site.capacity)
 
 
 def with_earlier_clusters(copies: Sequence[DataCopy], state: StateFolder) -> Iterator[DataCopy]:
@@ -167,9 +167,14 @@ def with_commands(copies: Sequence[DataCopy], state: StateFolder) -> Iterator[Da
             steps.append((datetime.fromisoformat(entry.at), commands[entry.run]))
     for copy in copies:
         command = ""
-        if copy.kept.reason == SET_ASIDE and copy.time and steps and steps[0][0] <= copy.time:
-            limit = copy.time + timedelta(hours=1)
-            command = next((each for at, each in steps if copy.time <= at < limit), "")
+        if (
+            copy.kept.reason == SET_ASIDE
+            and copy.storage.time
+            and steps
+            and steps[0][0] <= copy.storage.time
+        ):
+            limit = copy.storage.time + timedelta(hours=1)
+            command = next((each for at, each in steps if copy.storage.time <= at < limit), "")
         yield copy.kept_at(replace(copy.kept, reason=command or copy.kept.reason))
 
 
@@ -197,15 +202,15 @@ def copy_in_file(path: Path, reason: str) -> DataCopy:
     status = path.stat()
     time = time_in_name(path.name) or datetime.fromtimestamp(int(status.st_mtime), UTC)
     place = KeptPlace("", str(path), reason=reason, parts=(str(path),))
-    copy = replace(UNREAD.kept_at(place), time=time, size=status.st_size)
+    copy = UNREAD.kept_at(place).with_storage(time=time, size=status.st_size)
     try:
         if manifest := manifest_beside(path):
             cluster_id = as_hex(manifest.cluster_id) if manifest.cluster_id else ""
-            return replace(copy, revision=manifest.revision, cluster_id=cluster_id)
+            return replace(copy, content=Content(manifest.revision), cluster_id=cluster_id)
         with BoltFile.open(path) as database:
-            return replace(copy, revision=read_revisions(database).current)
+            return copy.with_content(revision=read_revisions(database).current)
     except (OSError, Corrupt, SpecError) as error:
-        return replace(copy, problem=f"it cannot be read: {error}")
+        return copy.with_storage(problem=f"it cannot be read: {error}")
 
 
 @asynccontextmanager

@@ -33,7 +33,6 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.kept_copies import kept_name, split_name
 from etcdpilot.model.reports.member_snapshots import ANOTHER_CLUSTER
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.observing.keys.key_counts import (
     QUESTION_SECONDS,
 )
@@ -70,7 +69,8 @@ class LossSurvey:
     refers_by_paths: bool = False  # no cluster is selected, so commands name directories
     causes: dict[str, LossCause] = field(default_factory=dict)
     inventory: Inventory = field(default_factory=Inventory)
-    survivors: Sequence[Survivor] = ()  # the members whose data a recovery has read
+    notes: dict[str, str] = field(default_factory=dict)  # for the row of a copy
+    survivors: Iterable[DataCopy] = ()  # the members whose data a recovery has read
 
     @property
     def copies(self) -> dict[str, DataCopy]:
@@ -88,14 +88,19 @@ class LossSurvey:
         path, host = (site.place.data, site.place.host) if site else ("", "")
         self.causes.setdefault(member, LossCause(member, trouble, path, host, detail))
 
+    def add(self, copy: DataCopy, note: str = "", opener: Opener | None = None) -> None:
+        """List a copy, or replace what was known and noted of it."""
+        self.inventory.add(copy, opener)
+        self.notes[copy.name] = note
+
     def add_snapshot(self, copy: DataCopy, path: Path) -> None:
         """Add a copy whose keys are in this file of the controller."""
-        time = copy.time or self.copies.get(copy.name, copy).time
+        time = copy.storage.time or self.copies.get(copy.name, copy).storage.time
         file = BackupInput(path, copy.name)
-        self.inventory.add(replace(copy, time=time), lambda: nullcontext(file))
+        self.add(copy.with_storage(time=time), opener=lambda: nullcontext(file))
 
     def add_running(self, copy: DataCopy, client: CoreClient) -> None:
-        self.inventory.add(replace(copy, runs=True, note="" if copy.leader else "no quorum"))
+        self.add(copy.with_process(runs=True), "" if copy.leader else "no quorum")
         self.inventory.clients[copy.name] = client
 
     async def add_stopped(self, members: Iterable[str]) -> None:
@@ -108,7 +113,7 @@ class LossSurvey:
             return
         if not (site.access.is_free or self.reads_volumes):
             if name not in self.causes and name not in self.copies:
-                self.inventory.add(DataCopy(name, "", note="volume not read"))
+                self.add(DataCopy(name, ""), "volume not read")
             return
         try:
             async with impatient_shell(site) as run:
@@ -119,17 +124,14 @@ class LossSurvey:
         except EtcdpilotError as error:
             self.inventory.unexamined[name] = error.summary
             return
-        if data.problem:
-            self.add_cause(name, DataTrouble.DAMAGED, data.problem)
+        if data.storage.problem:
+            self.add_cause(name, DataTrouble.DAMAGED, data.storage.problem)
         written = max(each.written for each in (files.database, *files.logs) if each)
-        copy = replace(
-            data.kept_at(replace(data.kept, path=site.place.data)),
-            name=name,
-            kind=CopyKind.MEMBER,
-            time=datetime.fromtimestamp(written, UTC),
-            note=self.causes[name].trouble.value if name in self.causes else "",
-        )
-        self.inventory.add(copy, partial(opened_quickly, site, copy))
+        copy = data.kept_at(replace(data.kept, path=site.place.data))
+        copy = copy.with_storage(time=datetime.fromtimestamp(written, UTC))
+        copy = replace(copy, name=name, kind=CopyKind.MEMBER)
+        note = self.causes[name].trouble.value if name in self.causes else ""
+        self.add(copy, note, partial(opened_quickly, site, copy))
 
     def reachable_sites(self) -> list[CopySite]:
         causes = self.causes.values()
@@ -139,7 +141,7 @@ class LossSurvey:
     def add_stored(self, stored: Inventory, cluster_id: str, most: int = 2) -> None:
         """List the best backups of this cluster ID, or else those from before a restore."""
         for copy in (stored.ranked(cluster_id) or stored.ranked())[:most]:
-            is_slow = copy.kind is CopyKind.RECORDING or (copy.size or 0) > LARGEST_FETCHED
+            is_slow = copy.kind is CopyKind.RECORDING or (copy.storage.size or 0) > LARGEST_FETCHED
             if copy.name not in self.copies:
                 self.inventory.add(copy, too_slow if is_slow else stored.openers.get(copy.name))
 
@@ -149,21 +151,22 @@ class LossSurvey:
         for copy in kept.newest_first():
             if known := self.copies.get(copy.name):  # the user has named it, or it is a backup too
                 kind = CopyKind.KEPT if copy.kept.member else known.kind
-                self.inventory.add(replace(known, kind=kind, time=known.time or copy.time))
+                time = known.storage.time or copy.storage.time
+                self.inventory.add(replace(known.with_storage(time=time), kind=kind))
                 continue
-            note, revision = copy.problem or copy.kept.note, self.revision_of(copy)
-            self.inventory.add(replace(copy, revision=revision, note=note), self.opener_of(copy))
+            note, revision = copy.storage.problem or copy.kept.note, self.revision_of(copy)
+            self.add(copy.with_content(revision=revision), note, self.opener_of(copy))
 
     def revision_of(self, copy: DataCopy) -> int | None:
         """Return its revision. An estimate ends at that of a survivor with its last request."""
-        if not (copy.revision and copy.last_request):
+        if not (copy.revision and copy.content.last_request):
             return copy.revision
-        index, mark = copy.last_request
+        index, mark = copy.content.last_request
         revisions = [copy.revision]
         for survivor in self.survivors:
-            has_applied = survivor.is_exact and survivor.index >= index
-            if has_applied and survivor.copy.log.marks.get(index) == mark:
-                revisions.append(survivor.source.revision)
+            has_applied = survivor.salvaged.is_exact and survivor.salvaged.index >= index
+            if has_applied and survivor.log.marks.get(index) == mark:
+                revisions.append(survivor.salvaged.revision)
         return min(revisions)
 
     def opener_of(self, copy: DataCopy) -> Opener | None:
@@ -176,7 +179,7 @@ class LossSurvey:
 
     def row(self, name: str) -> ListedCopy:
         """Return what the question shows of this copy."""
-        row = as_row(self.copies[name])
+        row = as_row(self.copies[name], self.notes.get(name, ""))
         if row.origin is CopyOrigin.MEMBER and (site := self.site_of(name)):
             row = replace(row, reference=kept_name(site.place.name, site.place.data))
         if self.refers_by_paths and (parts := split_name(row.reference)):
@@ -238,7 +241,11 @@ class LossSurvey:
         pairs = dict.fromkeys((*pairs, *((name, used) for name in read[:1])))
         deadline = asyncio.get_running_loop().time() + self.seconds
         keys = [await self.compared(*each, deadline) for each in pairs]
-        if self.seconds and self.inventory.can_open(used) and self.copies[used].keys is None:
+        if (
+            self.seconds
+            and self.inventory.can_open(used)
+            and self.copies[used].content.keys is None
+        ):
             await self.compared(used, used, asyncio.get_running_loop().time() + COUNTING_SECONDS)
         members = sorted(self.ranked(CopyOrigin.MEMBER), key=lambda each: each.name)
         kept = [each for each in map(self.row, self.copies) if each.origin is CopyOrigin.KEPT]
@@ -259,28 +266,33 @@ class LossSurvey:
             return KeyLoss(self.row(given_up), self.row(used), why_not=result.why)
         counts, copy = result.value, self.copies[given_up]
         if self.row(given_up).accepts_writes:  # show the revision that was counted
-            copy = replace(copy, revision=counts.revision_before)
-        self.inventory.add(replace(copy, keys=counts.keys_before))
-        self.inventory.add(replace(self.copies[used], keys=counts.keys_after))
+            copy = copy.with_content(revision=counts.revision_before)
+        self.inventory.add(copy.with_content(keys=counts.keys_before))
+        self.inventory.add(self.copies[used].with_content(keys=counts.keys_after))
         return KeyLoss(self.row(given_up), self.row(used), counts)
 
 
-def as_row(copy: DataCopy) -> ListedCopy:
+def as_row(copy: DataCopy, note: str = "") -> ListedCopy:
     """Return the part of a copy that reports and the Python API show."""
+    content, storage = copy.content, copy.storage
+    if storage.host:
+        note = f"on {storage.host}"
+    elif storage.is_time_of_file:
+        note = "age of the file"
     return ListedCopy(
         copy.name,
         ORIGINS[copy.kind],
         copy.revision,
-        copy.time,
-        copy.keys,
+        storage.time,
+        content.keys,
         "" if copy.cluster_id == ANOTHER_CLUSTER else copy.cluster_id,
         runs=copy.runs,
         accepts_writes=bool(copy.leader),
         is_cluster=bool(copy.leader),
-        note=copy.note,
-        reference=copy.reference,
-        auth_revision=copy.auth_revision,
-        has_auth=copy.has_auth,
+        note=note,
+        reference=storage.reference,
+        auth_revision=content.auth_revision,
+        has_auth=content.has_auth,
         leader=copy.leader,
         member_ids=frozenset(member.id for member in copy.members),
     )

@@ -38,7 +38,7 @@ async def opened_quickly(site: CopySite, copy: DataCopy) -> AsyncIterator[Backup
                 raise TimeoutError
             await download(run, database.path, database.size, folder / "db")
             revision, size = extent_of(folder / "db")
-            is_complete = revision == copy.revision and not copy.is_estimate
+            is_complete = revision == copy.revision and not copy.content.is_estimate
             if not is_complete:
                 if size > LARGEST_REPLAYED or len(matches[0].logs) > 1:
                     raise TimeoutError

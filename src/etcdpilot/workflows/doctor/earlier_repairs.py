@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.wording.option_edits import installed_as
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import Copies, CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import RebuildRecord, has_joined_as, rebuild_record_of
@@ -51,16 +51,19 @@ async def with_earlier_repairs(
     record = max(records, key=lambda each: len(each.former_ids), default=None)
     if record is None:
         return evidence
-    marked = []
+    marked, relations = [], dict(evidence.copies.relations)
     for copy in evidence.copies:
         if is_old(copy, record.former_ids):
-            copy = await as_returned(copy, evidence.installed)
+            copy = replace(copy, kind=CopyKind.RETURNED)
+            if await is_settled(copy, evidence.installed):
+                relations[copy.key] = replace(evidence.copies.of(copy), is_settled=True)
         marked.append(copy)
     returned = [returned_member(copy) for copy in marked if copy.kind is CopyKind.RETURNED]
     known = {copy.url for copy in copies} | {member.name for member in returned}
     returned += await back_on_other_hosts(record, known, config)
-    kept = [copy for copy in marked if copy.url or not copy.is_settled or copy.runs]
-    return replace(evidence, rebuilt=record, returned=tuple(returned), copies=tuple(kept))
+    copies = Copies(tuple(marked), relations)
+    kept = copies.only(x for x in copies if x.url or x.runs or not copies.of(x).is_settled)
+    return replace(evidence, rebuilt=record, returned=tuple(returned), copies=kept)
 
 
 def returned_member(copy: DataCopy) -> ReturnedMember:
@@ -98,19 +101,18 @@ def is_old(copy: DataCopy, former_ids: Sequence[str]) -> bool:
     return copy.cluster_id in former_ids and not copy.has_no_write
 
 
-async def as_returned(copy: DataCopy, installed: Sequence[InstalledMember]) -> DataCopy:
-    """Mark a copy as one from before the rebuild, and as settled if it has no newer write.
+async def is_settled(copy: DataCopy, installed: Sequence[InstalledMember]) -> bool:
+    """Tell whether a copy from before the rebuild has no newer write.
 
-    It is settled if the data that the rebuild set aside on some host has its last write. A copy
-    whose member runs is never settled, because it may get more writes.
+    That is so if the data that the rebuild set aside on some host has its last write. A copy whose
+    member runs is never settled, because it may get more writes.
     """
-    copy = replace(copy, kind=CopyKind.RETURNED)
     for member in installed:
         if rebuild_record_of(member) and not copy.runs:
             with suppress(HostFailed):
                 if await is_in_old_data(copy, member.machine.run, locate_member(member)):
-                    return replace(copy, is_settled=True)
-    return copy
+                    return True
+    return False
 
 
 def own_learners(evidence: ClusterEvidence) -> Iterator[int]:

@@ -167,7 +167,7 @@ async def copies_with_writes(context: ClusterContext, names: frozenset[str]) -> 
         return []
     written = [x for x in copies if x.name in names and x.revision and not x.has_no_write]
     is_served = any(x.url for x in written) and await serves_kubernetes(context.connection)
-    return as_sides(written, is_of_kubernetes=is_served)
+    return as_sides(copies.only(written), is_of_kubernetes=is_served)
 
 
 def kept_names(destroyed: Destroyed, wanted: ClusterSpec) -> dict[str, str]:

@@ -27,8 +27,8 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.workflows.change.interface import Change, Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.dialog import RepairDialog
@@ -100,7 +100,7 @@ class RepairUser(Protocol):
     def show_finding(self, finding: Finding) -> None:
         """Print a finding of the diagnosis, such as the cause of the next repair."""
 
-    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
+    def show_copies(self, copies: SurvivorCollector, best: DataCopy | None) -> None:
         """Show the copies of the data that were read, and the `best` one for a rebuild."""
 
     def show_loss(self, loss: LossReport) -> None:

@@ -19,7 +19,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.losses import CopyOrigin, DataTrouble, LossReport
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy, Storage
 from etcdpilot.model.reports.histories import sides_of, worth_offering
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
@@ -162,7 +162,8 @@ async def add_diagnosed(
     survey.may_serve |= {member.name: True for member in serving_apart(evidence)}
     reader = MemberReader(evidence, connection, None)
     for diagnosed in (*answering_copies(evidence), *evidence.copies):
-        copy = replace(diagnosed, keys=None, runs=False)  # the diagnosis has only estimated these
+        # The diagnosis has only estimated these.
+        copy = diagnosed.with_content(keys=None).with_process(runs=False)
         if copy.url:
             survey.add_running(copy, reader.client_at(copy.url))
         elif copy.name not in survey.copies:
@@ -209,7 +210,7 @@ def likely_source(
     if restore and any(repair.move.cure is Cure.FINISH_REBUILD for repair in repairs):
         path = restore.source.path
         survey.add_snapshot(
-            replace(copy_of_source(restore.source, None), reference=path), Path(path)
+            copy_of_source(restore.source, None).with_storage(reference=path), Path(path)
         )
         return restore.source.name
     if run.backup and any(map(restores_backup, repairs)):
@@ -232,9 +233,10 @@ def add_plain_file(survey: LossSurvey, name: str) -> None:
     """
     with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
         written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
-        revision = read_revisions(database).current
-        copy = DataCopy(name, "", revision=revision, kind=CopyKind.BACKUP, time=written)
-        survey.add_snapshot(replace(copy, note="age of the file", reference=name), Path(name))
+        content = Content(read_revisions(database).current)
+        storage = Storage(written, is_time_of_file=True, reference=name)
+        copy = DataCopy(name, "", kind=CopyKind.BACKUP, content=content, storage=storage)
+        survey.add_snapshot(copy, Path(name))
 
 
 def restores_backup(repair: Repair) -> bool:

@@ -14,11 +14,11 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move, Seat
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import histories_of
 from etcdpilot.model.reports.past_data import DataStart, PastData
 from etcdpilot.model.spec.backups import BackupComparison
 from etcdpilot.workflows.repair.loop import RepairLoop
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, entry, member
 from tests.unit.start_evidence import LINES, SERVES, all_down, fatal, seen
 from tests.unit.workflows.repair.broken_clusters import WIPED, fault, three
@@ -63,22 +63,22 @@ def test_a_removed_member_with_writes_is_still_called_removed_and_listed_once(ou
     assert sorted(each.name for each in member_views(evidence)) == ["m1", "m2", "m3"]
 
 
-KEYS = DataCopy("m1", "a1", "1", revision=5000, keys=20)
+KEYS = data_copy("m1", "a1", "1", revision=5000, keys=20)
 NO_KEYS = tuple(
-    DataCopy(f"m{n}", "c1", str(n), revision=1, keys=0, leader=2, has_no_write=True, url=f"u{n}")
+    data_copy(f"m{n}", "c1", str(n), revision=1, keys=0, leader=2, has_no_write=True, url=f"u{n}")
     for n in (2, 3)
 )
 
 
 def test_the_copy_with_keys_comes_before_an_empty_majority():
-    assert histories_of((*NO_KEYS, KEYS)) == [(KEYS,), NO_KEYS]
+    assert list(map(tuple, histories_of(copies_of(*NO_KEYS, KEYS)))) == [(KEYS,), NO_KEYS]
 
 
 def test_the_copy_with_keys_is_no_fault_beside_an_empty_cluster():
     starts = (seen(1, data={"cluster_id": "a1"}),)
     evidence = cluster_evidence(dead(1), starts=starts)
     assert [each.member for each in data_faults(evidence)] == ["m1"]
-    split = replace(evidence, copies=(KEYS, *NO_KEYS))
+    split = replace(evidence, copies=copies_of(KEYS, *NO_KEYS))
     assert data_faults(split) == []
     assert not any("DATA-018" in str(each.remedy) for each in diagnose(split))
 

@@ -25,6 +25,7 @@ from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.doctor.past_data import with_lost_mounts
 from etcdpilot.workflows.repair.advice import during_change, with_foreign_step
+from tests.unit.data_copies import changed
 from tests.unit.diagnosing import sound_members
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
@@ -68,7 +69,7 @@ def entry(member_id, name):
 
 
 def beside_cluster_of(*members):
-    return beside(copy=replace(OLD.copy, members=members))
+    return beside(copy=changed(OLD.copy, members=members))
 
 
 def errors_in(evidence):
@@ -116,7 +117,7 @@ def test_a_missing_backup_is_a_no_and_only_a_warning():
 
 SAME = beside(origin=ORIGIN, has_same_origin=True)
 STALE = beside(
-    origin=ORIGIN, has_same_origin=True, is_ahead=True, copy=replace(OLD.copy, revision=10**6)
+    origin=ORIGIN, has_same_origin=True, is_ahead=True, copy=changed(OLD.copy, revision=10**6)
 )
 LOSSES = {
     "more was written since than the copy has": past(),
@@ -138,9 +139,9 @@ NO_LOSSES = {
     "the old data was put back": past(beside(origin=ORIGIN._replace(began=THEN))),
     "a later copy of the database": past(beside(origin=None, written=THEN)),
     "an earlier copy of the same data": past(SAME),
-    "a copy without writes": past(beside(copy=replace(OLD.copy, revision=1))),
+    "a copy without writes": past(beside(copy=changed(OLD.copy, revision=1))),
     "one member had run alone": past(beside_cluster_of(entry(9, "m1"))),
-    "destroy": past(beside(is_ours=True, copy=replace(OLD.copy, cluster_id="d"))),
+    "destroy": past(beside(is_ours=True, copy=changed(OLD.copy, cluster_id="d"))),
     "destroy with a fixed token": past(built_at=THEN - 101),
     "a restore by hand": past(DataStart("m1", restored_at=THEN + 5), (MISSED,), has_file=True),
 }

@@ -9,9 +9,10 @@ import pytest
 from etcdpilot.hosts.data_directory.wal_extent import log_end
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import ENTRY, STATE
-from etcdpilot.model.reports.survivors import Survivor, losses
+from etcdpilot.model.reports.survivors import losses
 from etcdpilot.model.state.old_logs import LogEnd
 from lab.support.samples.sample_wal import log_of
+from tests.unit.data_copies import salvaged
 from tests.unit.workflows.sample_restore import SOURCE
 
 COMMITTED = (STATE, b"\x08\x02\x18\x01")
@@ -64,4 +65,4 @@ def test_the_end_of_a_log_is_found_behind_damage(
 def test_the_log_of_any_survivor_counts_against_the_chosen_data(
     term: int, log: LogEnd, is_loss: bool
 ) -> None:
-    assert any(losses(Survivor("a", False, term, 50, SOURCE), {"b": log})) is is_loss
+    assert any(losses(salvaged("a", term, 50, SOURCE), {"b": log})) is is_loss

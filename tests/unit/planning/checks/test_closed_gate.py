@@ -10,7 +10,6 @@ from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
@@ -30,6 +29,7 @@ from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.planning.checks.inputs import RESTART, A, B, C, codes, inputs
 from tests.unit.tables import cases
 
@@ -73,13 +73,13 @@ async def test_a_dead_host_is_named_and_not_asked_again(monkeypatch):
 @cases(
     "copies, code",
     {
-        "settled": ([DataCopy(B, "c5", is_settled=True)], ""),
-        "with later writes": ([DataCopy(B, "c5")], "REF-043"),
+        "settled": ([data_copy(B, "c5", is_settled=True)], ""),
+        "with later writes": ([data_copy(B, "c5")], "REF-043"),
         "unreadable": ([], "REF-043"),
     },
 )
 async def test_only_a_member_that_the_consent_does_not_cover_is_read(monkeypatch, copies, code):
-    read = AsyncMock(return_value=SimpleNamespace(copies=copies))
+    read = AsyncMock(return_value=SimpleNamespace(copies=copies_of(*copies)))
     monkeypatch.setattr(gate, "evidence_for_plan", read)
     assert codes((await gated(RESTORE, replace(WHOLE, members=(A,)))).refusals) == code
     assert read.call_args.args[1].set_aside == {B}

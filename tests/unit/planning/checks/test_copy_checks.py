@@ -12,7 +12,7 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import HostKind
@@ -33,6 +33,7 @@ from etcdpilot.planning.checks import gate as rules
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import cluster_evidence, member
 from tests.unit.planning.checks.inputs import NAMES, RECORDED, RESTART, A, B, C, as_read, inputs
 
@@ -42,7 +43,7 @@ PLAN = Plan("prod", inputs().observed.membership, ())
 
 def copy(name=A, cluster_id="c5", voters=3, **more):
     return as_read(
-        DataCopy(name, cluster_id, members=VOTERS[:voters], log=RaftLog(1, 9, 9), **more)
+        data_copy(name, cluster_id, members=VOTERS[:voters], log=RaftLog(1, 9, 9), **more)
     )
 
 
@@ -137,7 +138,7 @@ def test_a_member_is_filled_only_from_data_on_which_the_others_agree(
     affected = AffectedMembers(
         removed=frozenset(leaving), filled=frozenset("d"), removed_first=frozenset(leaving)
     )
-    evidence = SimpleNamespace(copies=members, members=())
+    evidence = SimpleNamespace(copies=copies_of(*members), members=())
     plan = rules.with_difference_settled(PLAN, affected, evidence, findings)
     assert bool(plan.refusals) == (outcome == "refused")
     assert [each.step for each in plan.steps] == [MoveLeader("b", "a")] * (outcome == "hands over")
@@ -148,7 +149,9 @@ def through_gate(monkeypatch):
     """Pass a plan through the gate, with these copies in place of hosts and stores."""
 
     async def run(plan, members, stored=(), consent=NO_CONSENT, managed=True, left=()):
-        evidence = SimpleNamespace(copies=members, members=(), returned=(), managed=managed)
+        evidence = SimpleNamespace(
+            copies=copies_of(*members), members=(), returned=(), managed=managed
+        )
         store = SimpleNamespace(ranked=lambda _: stored, unexamined={})
         monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
         monkeypatch.setattr(gate, "answering_on_left_hosts", AsyncMock(return_value=left))
@@ -254,18 +257,19 @@ async def test_the_gate_reads_only_the_data_that_matters(
     monkeypatch, kind, has_quorum, starting, read
 ):
     evidence = cluster_evidence() if has_quorum else replace(cluster_evidence(), members=())
-    inventory = Mock(places_of=Mock(return_value=[]), take=AsyncMock(return_value=()))
+    inventory = Mock(places_of=Mock(return_value=[]), take=AsyncMock(return_value=copies_of()))
     monkeypatch.setattr(gate, "look_and_compare", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "MemberReader", Mock(return_value=inventory))
     wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
     await gate.evidence_for_plan(
-        Mock(wanted=wanted, volume_copies=()), AffectedMembers(frozenset(starting), frozenset({B}))
+        Mock(wanted=wanted, volume_copies=copies_of()),
+        AffectedMembers(frozenset(starting), frozenset({B})),
     )
     inventory.places_of.assert_called_once_with(read)
 
 
 def test_giving_up_one_of_two_histories_is_a_choice():
-    members = [copy(A, revision=5), copy(B, "c6", revision=5)]
+    members = copies_of(copy(A, revision=5), copy(B, "c6", revision=5))
     for name in (A, B):
         histories = copies.open_choice(AffectedMembers(set_aside=frozenset({name})), members)
         assert sorted([x.name for x in each] for each in histories) == [[A], [B]]
@@ -288,16 +292,16 @@ async def test_the_gate_reads_nothing_for_a_plan_that_is_refused_or_touches_no_d
 
 @pytest.mark.parametrize("leaving", [(), (A,)])
 def test_only_a_plan_that_gives_data_up_is_told_how_to_do_that_by_hand(leaving):
-    histories = [(copy(A),), (copy(B, "c6"),)]
+    histories = [copies_of(copy(A)), copies_of(copy(B, "c6"))]
     affected = AffectedMembers(set_aside=frozenset(leaving))
     refusal = gate.choice_refusal(histories, affected, cluster_evidence())
     assert ("this command gives up" in str(refusal.remedy)) == bool(leaving)
 
 
 def test_no_voter_of_a_history_that_serves_and_stays_is_stopped_by_hand():
-    serving = tuple(replace(copy(name), leader=1) for name in NAMES[:2])
+    serving = copies_of(*(copy(name, leader=1) for name in NAMES[:2]))
     histories, affected = (
-        [serving, (copy(NAMES[2], "c6"),)],
+        [serving, copies_of(copy(NAMES[2], "c6"))],
         AffectedMembers(removed=frozenset(NAMES[:1])),
     )
     refusal = gate.choice_refusal(histories, affected, cluster_evidence())
@@ -318,7 +322,7 @@ async def test_a_plan_for_one_side_is_not_judged_by_the_other_side_alone(
     plan = Plan("prod", start, ())
     affected = AffectedMembers(set_aside=frozenset({B}))
     seen = tuple(copy(name, leader=1, url=name) for name in answering)
-    evidence = replace(cluster_evidence(), copies=seen)
+    evidence = replace(cluster_evidence(), copies=copies_of(*seen))
     monkeypatch.setattr(gate, "affected_members", AsyncMock(return_value=affected))
     monkeypatch.setattr(gate, "evidence_for_plan", AsyncMock(return_value=evidence))
     monkeypatch.setattr(gate, "with_deleted_files_copied", AsyncMock(return_value=plan))
@@ -376,8 +380,8 @@ async def test_a_quorum_that_refuses_us_is_not_touched_without_a_comparison(
     monkeypatch, effect, second, files, others, codes
 ):
     members = *others, replace(second, name=B)
-    seen = copy(A, leader=1, url=A), replace(copy(B), **files)
-    evidence = replace(cluster_evidence(), members=members, copies=seen)
+    seen = copy(A, leader=1, url=A), copy(B, **files)
+    evidence = replace(cluster_evidence(), members=members, copies=copies_of(*seen))
     affected = AffectedMembers(**{effect: frozenset({B})})
     monkeypatch.setattr(gate, "with_deleted_files_copied", AsyncMock(return_value=PLAN))
     judged = await gate.with_copies_checked(PLAN, affected, evidence, Mock(), NO_CONSENT)

@@ -20,12 +20,12 @@ from etcdpilot.model.repair_picture import (
     Seat,
     ServiceState,
 )
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.interface import Attempts
+from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import BAD_WAL, EMPTY, seen
 
@@ -76,7 +76,7 @@ def removed(start):
 
 
 def copy_of(number, fate, cluster_id="c1", **changes):
-    return DataCopy(f"m{number}", cluster_id, place=seen(number).location, fate=fate, **changes)
+    return data_copy(f"m{number}", cluster_id, place=seen(number).location, fate=fate, **changes)
 
 
 def fault(rule="CLU-004", *advice, where="m2", **changes):

@@ -7,7 +7,6 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
@@ -16,6 +15,7 @@ from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -62,7 +62,9 @@ def classified(standing, diagnosis, attempts):
 )
 def test_data_is_sound_only_if_a_comparison_has_proved_it(copies, data):
     assert (
-        classified(Standing.DOWN, diagnosed(replace(ONE_DOWN, copies=copies)), Attempts()).data
+        classified(
+            Standing.DOWN, diagnosed(replace(ONE_DOWN, copies=copies_of(*copies))), Attempts()
+        ).data
         is data
     )
 
@@ -134,7 +136,9 @@ def alarmed(kind):
         "about to expire": (diagnosed(HEALTHY, fault("TLS-001")), {"has_other_faults": True}),
         "expired": (diagnosed(HEALTHY, EXPIRED), {"is_expired": True, "has_other_faults": True}),
         "two clusters": (
-            diagnosed(replace(HEALTHY, copies=(DataCopy("m1", "c1"), DataCopy("m2", "c2")))),
+            diagnosed(
+                replace(HEALTHY, copies=copies_of(data_copy("m1", "c1"), data_copy("m2", "c2")))
+            ),
             {"histories": (("m1",), ("m2",))},
         ),
     },

@@ -2,11 +2,11 @@
 
 from copy import replace
 
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.given_up import as_sides, given_up_beside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.workflows.context.kept_copies import names_kept_copy
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.tables import cases
 
 
@@ -23,13 +23,15 @@ def test_which_backups_are_kept_copies(name, is_kept):
 
 
 def stopped(name, cluster_id, index):
-    return DataCopy(name, cluster_id, revision=index, log=RaftLog(2, index, index))
+    return data_copy(name, cluster_id, revision=index, log=RaftLog(2, index, index))
 
 
 def test_each_history_is_named_once_by_its_best_copy_that_was_set_aside():
     copies = [stopped("a", "1", 5), stopped("b", "1", 9), stopped("c", "2", 3)]
     copies.append(stopped("not renamed", "2", 4))
-    sides = [replace(x, name=x.member if x.member in "abc" else "") for x in as_sides(copies)]
+    sides = [
+        replace(x, name=x.member if x.member in "abc" else "") for x in as_sides(copies_of(*copies))
+    ]
     assert [each.name for each in best_of_each_side(sides)] == ["b", "c"]
 
 

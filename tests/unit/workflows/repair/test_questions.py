@@ -23,12 +23,12 @@ from etcdpilot.model.next_step import (
     Topic,
 )
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from etcdpilot.workflows.repair.next_step import next_step
+from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, member
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import M2, diagnosed, fault, outcome, picture
@@ -90,7 +90,7 @@ async def test_each_question_of_the_table_needs_its_options(seen_as, expected):
 def split(majority, minority):
     """Return m1 and m3 as one cluster and m2 as another, with these revisions."""
     rows = (("m1", "c1", majority), ("m3", "c1", majority), ("m2", "c2", minority))
-    copies = [DataCopy(name, of, revision=at, has_no_write=at == 1) for name, of, at in rows]
+    copies = [data_copy(name, of, revision=at, has_no_write=at == 1) for name, of, at in rows]
     return WillingPlatform(picture(histories=SPLIT), copies)
 
 
@@ -136,7 +136,7 @@ async def test_histories_without_a_write_need_no_question():
     },
 )
 def test_the_data_of_the_named_member_is_never_discarded(cure, options, has_no_write, is_refused):
-    copies = [DataCopy("m1", "c1"), DataCopy("m2", "c1", has_no_write=has_no_write)]
+    copies = [data_copy("m1", "c1"), data_copy("m2", "c1", has_no_write=has_no_write)]
     platform = WillingPlatform(picture(m2="DOWN UNUSABLE"), copies)
     move = Move(cure, () if cure is Cure.DISARM else ("m2",))
     with refused_if(is_refused):

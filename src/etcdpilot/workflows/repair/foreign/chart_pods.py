@@ -250,9 +250,10 @@ class ChartMembers(VolumeMembers):
         A quorum is no proof that the others have their writes.
         """
         async with self.open_quorum() as (_, client):
-            serving, *copies = await volumes.judged_copies(client, self.serving, unusable)
+            judged = await volumes.judged_copies(client, self.serving, unusable)
+        serving, *copies = judged
         evidence = self.diagnosis.evidence
-        self.facts = replace(self.facts, volume_copies=tuple(copies))
+        self.facts = replace(self.facts, volume_copies=judged.only(copies))
         others = (
             copy
             for copy in answering_copies(evidence)
@@ -260,10 +261,10 @@ class ChartMembers(VolumeMembers):
         )
         # Only one of them was read. Those with its leader have its log.
         others = (
-            replace(each, has_no_write=serving.has_no_write and each.leader == serving.leader)
+            each.with_content(has_no_write=serving.has_no_write and each.leader == serving.leader)
             for each in others
         )
-        evidence = replace(evidence, copies=contested((serving, *others, *copies)))
+        evidence = replace(evidence, copies=contested(judged.only((serving, *others, *copies))))
         self.diagnosis = replace(self.diagnosis, evidence=evidence)
 
     def view_of(self, pod: PodAdviser) -> MemberView:

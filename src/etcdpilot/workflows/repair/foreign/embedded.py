@@ -114,7 +114,7 @@ class EmbeddedMembers(ForeignMembers):
         """
         salvaged = {survivor.name: survivor for survivor in survivors.usable}
         for name in self.hosts:
-            runs = salvaged[name].running if name in salvaged else await survivors.is_running(name)
+            runs = salvaged[name].runs if name in salvaged else await survivors.is_running(name)
             await self.stop(name, runs=runs)
         return True
 
@@ -146,8 +146,8 @@ class EmbeddedMembers(ForeignMembers):
 
         The user's steps rename or delete the data and the members, so no name on a host would last.
         """
-        survivors, stamp = choice.survivors.usable, new_stamp()
-        snapshots = {survivor.name: Path(survivor.source.path) for survivor in survivors}
+        survivors, stamp = choice.survivors.members, new_stamp()
+        snapshots = {survivor.name: Path(survivor.salvaged.source.path) for survivor in survivors}
         with volumes_locked(site.members) as state:
             folder = state.root.absolute() / SET_ASIDE_FOLDER
             named = (

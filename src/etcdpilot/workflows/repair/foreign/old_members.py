@@ -4,7 +4,7 @@ They may accept writes as long as they run. So they are first only stopped, and 
 aside after the next look has compared it. From then on they cannot start, also not empty.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -17,7 +17,7 @@ from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import Copies
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.histories import with_writes
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
@@ -50,7 +50,7 @@ class OldMembers:
     supervisor: ServiceSupervisor  # of only these members
     run: RepairRun
     may_have_run: bool  # at the look that has compared their data
-    copies: Sequence[DataCopy]  # of that look
+    copies: Copies  # of that look
     rejoining: Collection[str] = ()
     stamp: str = field(default_factory=new_stamp)
 
@@ -81,7 +81,8 @@ class OldMembers:
                 have_run = [await self.supervisor.stop(name) for name in names]
                 return not any(have_run)
             else:
-                sides = as_sides(clearance.loss.others, is_of_kubernetes=bool(nodes.names))
+                later = self.copies.only(clearance.loss.others)
+                sides = as_sides(later, is_of_kubernetes=bool(nodes.names))
                 note_given_up(state, sides, datetime.now(UTC))
                 for name in names:
                     await self.set_aside(name, state)
@@ -97,7 +98,7 @@ class OldMembers:
         Writes that the rebuild has not seen are given up only for a history that was named.
         """
         old = (copy for copy in with_writes(self.copies) if copy.name in self.supervisor.members)
-        later = tuple(each for each in old if not (each.is_settled or each.has_no_write))
+        later = tuple(filter(self.copies.has_own_writes, old))
         is_chosen = all(consent.keeps and each.name not in consent.keeps for each in later)
         return Clearance(DataEffect.ABANDONS, PlannedLoss(is_chosen, later), consent)
 

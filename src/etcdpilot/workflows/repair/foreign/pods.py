@@ -16,12 +16,12 @@ from etcdpilot.kube.objects import name_of, part
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import DataCopy, judged
+from etcdpilot.model.reports.copies import Copies, DataCopy, judged
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import helm_values
-from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, with_samples
+from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, search_for
 from etcdpilot.observing.pods.pod_groups import etcd_container, find_group
 from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_point
@@ -101,27 +101,28 @@ class ChartRepair:
 
     async def judged_copies(
         self, client: CoreClient, working: DataCopy, unusable: dict[str, DataReport]
-    ) -> tuple[DataCopy, ...]:
+    ) -> Copies:
         """Compare the unusable volumes with a working member.
 
         Return its copy first, and then theirs, each with the verdict. The working member's WAL is
         read only if a verdict is still unknown, because that takes another pod.
         """
-        serving = replace(working, runs=True).with_files(await data_served_by(client))
+        serving = working.with_process(runs=True).with_files(await data_served_by(client))
         serving = replace(serving, log=await log_served_by(client))
-        copies = [
-            await with_samples(DataCopy(name, "").with_files(data), data, {working.name: client})
-            for name, data in unusable.items()
-        ]
+        volumes, relations = [], {}
+        for name, data in unusable.items():
+            volumes.append(volume := DataCopy(name, "").with_files(data))
+            relations[volume.key] = await search_for(volume, data, {working.name: client})
+        copies = judged(Copies((serving, *volumes), relations))
         indexes: set[int] = set()  # of the entries that could settle a doubt
-        for copy in judged((serving, *copies)):
-            if copy.fate is Relation.UNKNOWN:
+        for copy in copies:
+            if copies.fate(copy) is Relation.UNKNOWN:
                 indexes.update(copy.log.anchors)
         if indexes:
             member = self.members[working.name]
             log = await entries_at(member.run_script, member.place, serving.member_id, indexes)
             serving = replace(serving, log=replace(serving.log, marks=log.marks))
-        return judged((serving, *copies))
+        return judged(Copies((serving, *volumes), relations))
 
     def require_safe_rollout(self) -> None:
         """Refuse to resume a rollout that would delete the emptyDirs of most members.

@@ -118,7 +118,7 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     async def needs_rebuild(survivors: ForeignSurvivors) -> bool:
         """Tell whether the rule table would rebuild this one member, in place of starting it."""
         is_sound = (
-            any(not survivor.source.alarms for survivor in survivors.usable)
+            any(not survivor.salvaged.source.alarms for survivor in survivors.usable)
             and not survivors.damaged
         )
         data = Data.UNKNOWN if is_sound else Data.UNUSABLE

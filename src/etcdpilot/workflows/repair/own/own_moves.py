@@ -396,7 +396,7 @@ class OwnMoves:
         if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
             later = [DataCopy(member.name, member.cluster_id) for member in evidence.returned]
         if restore.verb in RECOVERIES and not logs:
-            return [copy for copy in (old or later) if not copy.is_settled]
+            return [copy for copy in (old or later) if not evidence.copies.of(copy).is_settled]
         return [] if restore.started else later
 
     def cures_for(self, fault: Finding) -> Iterator[NextStep]:

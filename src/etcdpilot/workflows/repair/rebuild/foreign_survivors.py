@@ -3,7 +3,6 @@
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
-from copy import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
@@ -13,7 +12,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.starts.failed_starts import examine, start_damage
 from etcdpilot.state.directory import StateFolder
@@ -45,7 +44,7 @@ class ForeignSurvivors(SurvivorCollector):
             tuple(serving), others, members.__getitem__, StateFolder(work), RevisionFloor()
         )
         self.take_snapshot = take_snapshot
-        self.members, self.find_stored = members, self.own_snapshots
+        self.data, self.find_stored = members, self.own_snapshots
         self.earlier, self.installed = earlier, installed
 
     async def examine(self, name: str) -> AsyncIterator[str]:
@@ -61,7 +60,7 @@ class ForeignSurvivors(SurvivorCollector):
         if reading.failure and copy and not (copy / "member/wal").exists():
             reading.log, reading.is_incomplete, reading.damage = None, False, ()
             if not (copy / "member").exists():
-                reading.failure = f"{self.members[name].place.data} has no data."
+                reading.failure = f"{self.data[name].place.data} has no data."
 
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
         """Return the damage found in a member's files on its host.
@@ -69,7 +68,7 @@ class ForeignSurvivors(SurvivorCollector):
         The result of the diagnosis is reused if the files are unchanged.
         """
         earlier = self.earlier[name]
-        earlier.forget_changed((await self.members[name].look()).listed)
+        earlier.forget_changed((await self.data[name].look()).listed)
         if earlier.evidence:
             return start_damage(earlier.evidence)
         return await super().damage_in_place(name)
@@ -98,7 +97,7 @@ class ForeignSurvivors(SurvivorCollector):
         survivor = next((survivor for survivor in self.usable if survivor.name == name), None)
         if survivor is None:
             return ()
-        with BoltFile.open(Path(survivor.source.path)) as database:
+        with BoltFile.open(Path(survivor.salvaged.source.path)) as database:
             return read_tables(database).members
 
     def voters_by(self, name: str) -> frozenset[str]:
@@ -108,7 +107,7 @@ class ForeignSurvivors(SurvivorCollector):
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
-    ) -> tuple[Salvage, Survivor]:
+    ) -> tuple[Salvage, DataCopy]:
         """Salvage a member's data into the snapshot `out`, and return the report and survivor.
 
         A backup as `base` fills the gaps. Without one, an earlier salvage of the same files is
@@ -123,11 +122,11 @@ class ForeignSurvivors(SurvivorCollector):
         result, survivor = salvage
         self.readings[name].salvage = result
         runs = bool(earlier.evidence.runs) if earlier.evidence else await self.is_running(name)
-        return result, replace(survivor, running=runs)
+        return result, survivor.with_process(runs=runs)
 
     async def is_running(self, name: str) -> bool:
         """Ask the member's host whether its etcd runs."""
-        member = self.members[name]
+        member = self.data[name]
         evidence = await examine(member.run_script, member.place, with_data=False)
         return bool(evidence.runs)
 
@@ -137,7 +136,7 @@ class ForeignSurvivors(SurvivorCollector):
         stored = Inventory(tuple(sorted(ids)))
         places = await installed_places(self.installed, ids)
         await add_member_snapshots(stored, places, only_present=True)
-        for member in self.members.values():
+        for member in self.data.values():
             place = member.place
             usual = place.data.endswith("/db/etcd") and f"{posixpath.dirname(place.data)}/snapshots"
             for folder in dict.fromkeys((usual, place.options.get("etcd-snapshot-dir"))):

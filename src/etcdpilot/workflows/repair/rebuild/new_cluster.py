@@ -119,7 +119,7 @@ def require_wanted_snapshot(
 def first_revision(survivors: ForeignSurvivors, source: RestoreSource, *, has_loss: bool) -> int:
     """Return a revision above all that clients may have seen, also if no copy has that one."""
     copies = (*survivors.usable, *survivors.backups)
-    revisions = [source.revision, *(copy.source.revision for copy in copies)]
+    revisions = [source.revision, *(copy.salvaged.revision for copy in copies)]
     if has_loss:
         revisions.append(revision_by_clock(datetime.now(UTC)))
     return max(revisions) + BUMP
@@ -161,7 +161,7 @@ def new_data(
     if is_embedded or site.control_planes.names:  # their API servers stop and start with etcd
         clients = replace(clients, kubernetes=False)
     release = known_release(site, survivors) if has_backup else None
-    has_auth = any(survivor.source.auth_enabled for survivor in survivors.usable)
+    has_auth = any(survivor.salvaged.source.auth_enabled for survivor in survivors.usable)
     has_auth |= any(report.has_auth for report in survivors.reports)  # a salvage may lose it
     if not has_backup and any(is_full(source.needed_quota, each.quota) for each in members):
         with BoltFile.open(Path(source.path)) as database:  # the next round can compact it

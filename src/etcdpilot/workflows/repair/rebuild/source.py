@@ -40,7 +40,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.checks.new_data import check_new_data, quota_to_set
 from etcdpilot.planning.commands.restore_warnings import replacement_warning, way_to_missing_keys
-from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose
 from etcdpilot.workflows.backup.losses import (
     add_survivors,
     loss_by_decision,
@@ -215,8 +215,8 @@ class Chooser:
             run.user.tell(Remedy(doing), "… ")
         self.require_copies(survivors)
         for index, survivor in enumerate(survivors.usable):
-            runs = survivor.running or survivor.name in site.running
-            survivors.usable[index] = replace(survivor, running=runs)
+            runs = survivor.runs or survivor.name in site.running
+            survivors.usable[index] = survivor.with_process(runs=runs)
         return survivors
 
     def require_copies(self, survivors: ForeignSurvivors) -> None:
@@ -257,12 +257,12 @@ class Chooser:
         """
         served = {copy.name: copy.revision or 0 for copy in self.site.answering}
         candidates = replace(survivors.candidates(), served=served)
-        decision = decide(candidates, self.wish(survivors))
+        decision = choose(candidates, self.wish(survivors))
         if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
             choice = SourceDecision(rivals=decision.rivals or tuple(survivors.usable))
             survivors.loss = await self.loss_report(survivors, choice)
             self.ask_history(survivors)
-            decision = decide(candidates, self.wish(survivors))
+            decision = choose(candidates, self.wish(survivors))
         survivors.keep_only(decision)
         survivors.given_up = {}  # their data is set aside where it is
         file = survivors.base
@@ -289,7 +289,7 @@ class Chooser:
     def require_named_backup(self, survivors: ForeignSurvivors) -> None:
         """Raise Refused if only --accept-data-loss would prefer a snapshot to a newer kept copy."""
         chosen, run = self.decision.chosen, self.run
-        is_unnamed = chosen is not None and not (chosen.copy.kind.has_log or run.backup)
+        is_unnamed = chosen is not None and not (chosen.kind.has_log or run.backup)
         if is_unnamed and ACCEPT_LOSS in run.options and survivors.loss and not self.has_stopped:
             naming = Remedy("Copy it to this machine, and name it:", AGAIN.plus("--backup FILE"))
             if chosen and is_snapshot_name(chosen.name):
@@ -303,9 +303,9 @@ class Chooser:
         says which member the data belongs to.
         """
         keeps, named = self.repair.consent.keeps, survivors.named
-        if self.site.rules.is_one_directory or [*survivors.members] == [named]:
+        if self.site.rules.is_one_directory or [*survivors.data] == [named]:
             named = None
-        written = [survivor for survivor in survivors.usable if not survivor.copy.has_no_write]
+        written = [survivor for survivor in survivors.usable if not survivor.has_no_write]
         return SourceWish(
             named,
             keeps if named in keeps else (),
@@ -345,9 +345,9 @@ class Chooser:
         the others that were shown.
         """
         self.run.user.show_copies(survivors, None)
-        written = [survivor.copy for survivor in survivors.usable if not survivor.copy.has_no_write]
+        written = [survivor for survivor in survivors.usable if not survivor.has_no_write]
         cause, shown = self.repair.cause, tuple(map(as_shown, written))
-        choices = written or [survivor.copy for survivor in survivors.usable]
+        choices = written or survivors.usable
         answers = []
         for copy in choices:
             remedy, options = (
@@ -379,7 +379,7 @@ class Chooser:
     def announcement(self, survivors: ForeignSurvivors, source: RestoreSource) -> list[Advice]:
         """Say which data the members get. `restore` and `undo` say it as with a cluster file."""
         if self.run.verb == "repair" or self.kept:
-            return [plan_text(tuple(survivors.members), source, self.kept)]
+            return [plan_text(tuple(survivors.data), source, self.kept)]
         warning = replacement_warning(source, "The present data is renamed, not deleted.")
         return [warning, way_to_missing_keys(source)] if self.site.answering else [warning]
 
@@ -405,9 +405,9 @@ class Chooser:
             return needs
         if self.repair.stops_quorum:
             needs[REBUILD] = f"{NO_SAFE_REJOIN} {STOPS_CLUSTER}"
-        elif len(survivors.members) > 1 or rules.always_needs_option:
+        elif len(survivors.data) > 1 or rules.always_needs_option:
             needs[REBUILD] = "This makes a new cluster."
-            if len(survivors.members) > 1 and not run.restores:
+            if len(survivors.data) > 1 and not run.restores:
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
         has_reason = needs or self.decision.lost or self.decision.doubts or survivors.damaged
         if not (has_reason or run.backup or REBUILD in run.options):

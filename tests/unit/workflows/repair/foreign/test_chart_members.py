@@ -10,7 +10,6 @@ from etcdpilot.diagnosing.pods.pod_faults import advisers_of
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.pod_manager import InPods
@@ -20,6 +19,7 @@ from etcdpilot.workflows.repair.foreign import chart_pods
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers, is_unusable
 from etcdpilot.workflows.repair.foreign.pods import ChartRepair
 from etcdpilot.workflows.repair.interface import Attempts
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import SILENT, dead, member
 from tests.unit.pod_evidence import (
     CRASHED,
@@ -122,9 +122,9 @@ def test_a_pod_with_a_usable_volume_is_left_to_kubernetes(evidence, expected):
     },
 )
 def test_an_unusable_volume_is_spent_only_if_the_quorum_can_do_without_it(copy, expected):
-    evidence = failing(CRASHED, copies=(DataCopy("m1", "c1", leader=1),))
+    evidence = failing(CRASHED, copies=(data_copy("m1", "c1", leader=1),))
     chart = chart_with(evidence, unusable=["m2"])
-    chart.facts = replace(chart.facts, volume_copies=(copy,))
+    chart.facts = replace(chart.facts, volume_copies=copies_of(copy))
     assert second_pod(chart) == pictured("m2", expected)
 
 
@@ -138,8 +138,8 @@ def test_an_unusable_volume_is_spent_only_if_the_quorum_can_do_without_it(copy, 
     },
 )
 def test_all_pods_stop_only_for_bad_data_on_claims(unusable, clusters, has_claims, is_offered):
-    copies = tuple(DataCopy(f"m{number}", each) for number, each in enumerate(clusters, 1))
-    evidence = replace(outage(CRASHED), copies=copies)
+    copies = tuple(data_copy(f"m{number}", each) for number, each in enumerate(clusters, 1))
+    evidence = replace(outage(CRASHED), copies=copies_of(*copies))
     chart = chart_with(evidence, unusable=unusable, has_claims=has_claims)
     assert any(chart.candidates_for(Move(Cure.REBUILD), chart.picture)) is is_offered
 

@@ -10,12 +10,12 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.rebuild.source import Chooser
+from tests.unit.data_copies import salvaged
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import (
@@ -56,10 +56,10 @@ def servers(last_unit):
 async def test_a_server_is_stopped_only_if_neither_its_unit_nor_its_etcd_runs(
     unit, etcd_runs, is_refused, has_usable_data
 ):
-    survivors = Mock(usable=[Survivor("m1", False, 2, 9, None)])
+    survivors = Mock(usable=[salvaged("m1", 2, 9, None)])
     survivors.is_running = AsyncMock(side_effect={"m2": False, "m3": etcd_runs}.get)
     if has_usable_data:
-        survivors.usable.append(Survivor("m3", etcd_runs, 2, 9, None))
+        survivors.usable.append(salvaged("m3", 2, 9, None, runs=etcd_runs))
     with refused_if(is_refused):
         assert await servers(unit).is_still_stopped(survivors)
 

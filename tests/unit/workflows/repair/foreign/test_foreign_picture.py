@@ -4,11 +4,11 @@ from copy import replace
 
 from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.repair_picture import Cure, HostState
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.workflows.repair.interface import Attempts
+from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -28,7 +28,7 @@ from tests.unit.workflows.repair.broken_clusters import (
 
 STOPPED, BROKEN = seen(2), seen(2, data=DAMAGED)
 CONTAINED = (copy_of(2, Relation.CONTAINS),)
-SERVING = DataCopy("m1", "c1", leader=1)
+SERVING = data_copy("m1", "c1", leader=1)
 MUST_REJOIN = fault("DATA-016", Rejoin(M2))
 START = ServiceEdit(M2, "etcd.service")
 
@@ -130,6 +130,6 @@ def test_an_attempt_counts_only_if_it_has_touched_the_member(start, attempts, ex
 
 
 def test_the_members_of_another_history_are_in_the_picture():
-    evidence = cluster_evidence(copies=(SERVING, DataCopy("rival", "c2")))
+    evidence = cluster_evidence(copies=(SERVING, data_copy("rival", "c2")))
     members = classify(diagnosed(evidence), Attempts()).members
     assert members[3:] == (pictured("rival", "WORKS UNKNOWN OUT"),)

@@ -28,6 +28,7 @@ from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.next_step import answers_in
+from tests.unit.data_copies import copies_of
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -178,7 +179,9 @@ async def test_yes_neither_corrects_nor_starts_a_member_with_another_history(clu
     evidence = one_down(STOPPED)
     serving = [replace(each, keys=keys) for each in answering_copies(evidence)]
     apart = copy_of(2, Relation.DIFFERS, cluster_id, revision=9, missing_in={"m1", "m3"})
-    evidence = replace(evidence, copies=(*serving, apart), findings=(fault("CLU-035", EDIT),))
+    evidence = replace(
+        evidence, copies=copies_of(*serving, apart), findings=(fault("CLU-035", EDIT),)
+    )
     assert outcome(await step_for(evidence)) == "--member m1 or --member m2"
 
 
@@ -359,7 +362,7 @@ async def test_a_stopped_learner_gets_a_start_and_keeps_its_data():
 async def test_the_table_holds_back_a_choosing_correction_that_a_finding_offers():
     evidence = one_down(STOPPED)
     apart = copy_of(2, Relation.DIFFERS, revision=9, missing_in={"m1", "m3"})
-    evidence = replace(evidence, copies=(*answering_copies(evidence), apart))
+    evidence = replace(evidence, copies=copies_of(*answering_copies(evidence), apart))
     assert outcome(await step_for(evidence, fault("CLU-035", EDIT))) == "--member m1 or --member m2"
 
 

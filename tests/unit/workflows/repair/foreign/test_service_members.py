@@ -10,7 +10,6 @@ from etcdpilot.hosts.data_directory.member_data import STAGING
 from etcdpilot.model.consent import NO_CONSENT
 from etcdpilot.model.next_step import Means
 from etcdpilot.model.reports.clearance import open_topic
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import strangers_among
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.spec.managers import Kubeadm
@@ -22,6 +21,7 @@ from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.foreign.other_hosts import were_founded_together
 from etcdpilot.workflows.repair.interface import Attempts
+from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import all_down, seen
 from tests.unit.tables import cases
@@ -132,8 +132,8 @@ def test_an_unnamed_host_is_used_only_if_its_member_is_of_this_cluster(peers, to
     },
 )
 def test_only_an_unrelated_cluster_at_a_lost_address_is_ignored(name, other, is_stranger):
-    own = DataCopy("m1", "c1", members=(entry(1), entry(2)), place=seen(1).location)
-    there = replace(DataCopy(name, "c2", members=(replace(entry(2), name=name),)), **other)
+    own = data_copy("m1", "c1", members=(entry(1), entry(2)), place=seen(1).location)
+    there = replace(data_copy(name, "c2", members=(replace(entry(2), name=name),)), **other)
     assert strangers_among([own, there]) == [there] * is_stranger
 
 
@@ -155,8 +155,10 @@ async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new", f
     monkeypatch.setattr(earlier_repairs, "rebuild_record_of", lambda _: record)
     monkeypatch.setattr(earlier_repairs, "is_in_old_data", AsyncMock(return_value=is_settled))
     copies = (
-        DataCopy("m1", "new", revision=10**9, url="u", leader=1, place=seen(1).location, runs=True),
-        DataCopy("m2", "old", revision=9, place=seen(2).location, **old),
+        data_copy(
+            "m1", "new", revision=10**9, url="u", leader=1, place=seen(1).location, runs=True
+        ),
+        data_copy("m2", "old", revision=9, place=seen(2).location, **old),
     )
     evidence = cluster_evidence(installed=three(), copies=copies)
     return await earlier_repairs.with_earlier_repairs(evidence, None)

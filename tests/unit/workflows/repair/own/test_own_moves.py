@@ -21,7 +21,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ManualTask, Repair
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.room import COMPACT_ALL
@@ -41,6 +41,7 @@ from etcdpilot.workflows.repair.own.own_next_step import (
     without_ca_key,
 )
 from etcdpilot.workflows.repair.own_changes import CurePlanner, open_cure
+from tests.unit.data_copies import changed, data_copy
 from tests.unit.doctor_evidence import NOW, SERVICE, SILENT, cluster_evidence, desired, member
 from tests.unit.planning.checks.inputs import NAMES, A, B, inputs, running, status, stopped
 from tests.unit.start_evidence import seen
@@ -187,7 +188,7 @@ def test_a_lost_host_shrinks_the_cluster_only_if_most_members_stay(picture, new_
     assert way.endswith(command)
 
 
-OLD_MEMBER = DataCopy(A, "c4", kind=CopyKind.RETURNED, log=RaftLog(term=2))
+OLD_MEMBER = data_copy(A, "c4", kind=CopyKind.RETURNED, log=RaftLog(term=2))
 
 
 @cases(
@@ -195,9 +196,9 @@ OLD_MEMBER = DataCopy(A, "c4", kind=CopyKind.RETURNED, log=RaftLog(term=2))
     {
         "the old member stayed down": ("restore", stopped(), OLD_MEMBER, False),
         "it runs": ("restore", running(service=SERVICE), OLD_MEMBER, True),
-        "it has run": ("restore", stopped(), replace(OLD_MEMBER, log=RaftLog(term=3)), True),
+        "it has run": ("restore", stopped(), changed(OLD_MEMBER, log=RaftLog(term=3)), True),
         "a recovery lacks its writes": ("recover quorum", stopped(), OLD_MEMBER, True),
-        "it has them": ("recover quorum", stopped(), replace(OLD_MEMBER, is_settled=True), False),
+        "it has them": ("recover quorum", stopped(), changed(OLD_MEMBER, is_settled=True), False),
     },
 )
 def test_yes_finishes_no_restore_over_later_writes(verb, host, old, is_asked):

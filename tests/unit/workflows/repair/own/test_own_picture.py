@@ -7,7 +7,6 @@ from unittest.mock import Mock
 
 from etcdpilot.diagnosing.member_views import silent_hosts
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.state.member_state import Standing
@@ -21,6 +20,7 @@ from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.own.own_next_step import own_picture
+from tests.unit.data_copies import data_copy
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (
     DATA,
@@ -49,7 +49,7 @@ def examined(*lines, **changes):
 
 
 def compared(fate):
-    return {"copies": (DataCopy(A, "c5", fate=fate),)}
+    return {"copies": (data_copy(A, "c5", fate=fate),)}
 
 
 def classified(observed, evidence=(), operations=(), attempts=None, faults=()):

@@ -21,7 +21,6 @@ from etcdpilot.model.errors import (
     Refused,
     StalePlanError,
 )
-from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
@@ -30,6 +29,7 @@ from etcdpilot.state.named_object import NamedObject
 from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.rebuild import clients, site
+from tests.unit.data_copies import data_copy
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
     CONTAINERS,
@@ -139,7 +139,7 @@ async def room(broken):
 
 
 def answers(broken, revision):
-    copies = [DataCopy("old", "1", revision=revision)]
+    copies = [data_copy("old", "1", revision=revision)]
     broken.monkeypatch.setattr(site, "answering_copies", lambda _: copies)
 
 

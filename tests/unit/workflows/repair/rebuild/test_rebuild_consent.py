@@ -3,7 +3,6 @@
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, nullcontext
-from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -21,7 +20,6 @@ from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
-from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.workflows.backup.member_reading import MemberReading
@@ -30,6 +28,7 @@ from etcdpilot.workflows.repair.rebuild import files, source
 from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, DIRECTORY, RebuildSite
+from tests.unit.data_copies import changed, data_copy, salvaged
 from tests.unit.doctor_evidence import ENTRIES, entry
 from tests.unit.start_evidence import seen
 from tests.unit.tables import cases, refused_if
@@ -49,15 +48,14 @@ BACKUP = RestoreSource("old.db", "old.db", 1, "", 50, None)
 
 def data_of(name, revision=100, cluster_id="c1", **changes):
     source = RestoreSource(name, f"the data of {name}", 1, "", revision, None)
-    copy = DataCopy(name, cluster_id, revision=revision, has_no_write=revision == 1)
-    return Survivor(name, False, 2, revision, source, copy=copy, **changes)
+    return salvaged(name, 2, revision, source, cluster_id, has_no_write=revision == 1, **changes)
 
 
 @dataclass
 class Disks:
     """Describes what the reading of the data gives. `members` are rebuilt, of `listed` in all."""
 
-    found: Sequence[Survivor] = (data_of("m1"),)
+    found: Sequence[DataCopy] = (data_of("m1"),)
     members: int = 1
     listed: int = 0
     is_damaged: bool = True
@@ -74,7 +72,9 @@ class Disks:
         readings = survivors.readings = defaultdict(MemberReading, survivors.readings)
         for each in self.found:
             survivors.usable.append(each)
-            readings[each.name].log = LogEnd(each.term, each.index, is_certain=True)
+            readings[each.name].log = LogEnd(
+                each.salvaged.term, each.salvaged.index, is_certain=True
+            )
             readings[each.name].salvage = Mock(members=listed)
         for name, log in self.logs.items():
             readings[name].log = log
@@ -117,7 +117,7 @@ def change_for(monkeypatch, tmp_path, probe):
 
 
 GAPS = [data_of("m1", is_exact=False)]
-NEWER_BACKUP = DataCopy("new.db", "c1", revision=200, kind=CopyKind.BACKUP)
+NEWER_BACKUP = data_copy("new.db", "c1", revision=200, kind=CopyKind.BACKUP)
 LOSS = "--accept-data-loss"
 
 
@@ -209,7 +209,7 @@ SPLIT = Disks([data_of("m1"), data_of("m2", 200, "c2")], members=2)
         "the named member": (BEHIND, "--member m1", "m1"),
         "the named history": (SPLIT, "--member m1", "m1"),
         "the only one with writes": (
-            Disks([data_of("m1"), replace(data_of("m2", 1, "c2"), term=9)], members=2),
+            Disks([data_of("m1"), changed(data_of("m2", 1, "c2"), term=9)], members=2),
             "",
             "m1",
         ),
@@ -226,7 +226,7 @@ SPLIT = Disks([data_of("m1"), data_of("m2", 200, "c2")], members=2)
 async def test_the_source_of_the_new_cluster(change_for, disks, options, used):
     new = (await change_for(disks, unattended(f"--rebuild {LOSS} {options}")).choose()).new
     assert new.snapshot == Path(used)
-    assert new.revision >= max(each.source.revision for each in disks.found) + BUMP
+    assert new.revision >= max(each.revision for each in disks.found) + BUMP
 
 
 async def test_the_member_with_the_best_data_comes_first(change_for):
@@ -328,9 +328,9 @@ async def test_where_the_peer_url_of_a_member_comes_from(change_for, trusts_opti
     },
 )
 async def test_any_sign_of_life_counts_as_running(change_for, runs, answering, expected):
-    change = change_for(Disks([replace(data_of("m1"), running=runs)]), unattended())
+    change = change_for(Disks([changed(data_of("m1"), runs=runs)]), unattended())
     change.site.running = answering
-    assert (await change.read()).usable[0].running is expected
+    assert (await change.read()).usable[0].runs is expected
 
 
 @cases("is_alone, name", {"rebuilt alone": (True, "other"), "beside others": (False, None)})
