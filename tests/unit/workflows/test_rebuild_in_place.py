@@ -15,20 +15,17 @@ from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of
 from etcdpilot.workflows.repair.report import RepairReport
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 
 
-def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_path):
-    data = MemberData(AsyncMock(), MemberLocation("b", {}, "/data", LogSource()))
+def test_unknown_options_do_not_match_the_member_with_the_default_peer_url():
+    place = MemberLocation("b", {}, "/data", LogSource())
     other = StoredMember(1, "a", ("http://localhost:2380",), (), False)
     own = StoredMember(2, "b", ("http://localhost:3380",), (), False)
-    assert (
-        ForeignSurvivors({"b": data}, {}, tmp_path).entry_of(data, (other, own), is_alone=True)
-        == own
-    )
+    assert entry_of(place, (other, own), "", is_alone=True) == own
 
 
 def test_pods_of_the_same_name_share_a_lock_only_in_one_namespace(tmp_path):

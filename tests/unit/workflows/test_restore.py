@@ -23,7 +23,6 @@ from etcdpilot.diagnosing.database.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier
@@ -61,6 +60,7 @@ from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
 from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms
 from etcdpilot.workflows.backup.recovery import QuorumRecovery
 from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import (
@@ -68,7 +68,10 @@ from etcdpilot.workflows.backup.restore_plans import (
     settle,
     with_interrupted_options,
 )
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.workflows.backup.survivors import (
+    SalvageRequest,
+    discard_copies,
+)
 from lab.support.extent import examples
 from tests.support.doubles.scenario import Scenario
 from tests.support.doubles.simulated_cluster import SimulatedCluster
@@ -310,7 +313,7 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
     cleared = replace(NOTHING_TO_DO, clearance=Mock(spec=Clearance))
-    monkeypatch.setattr(recovery, "choose_source", collected := AsyncMock())
+    monkeypatch.setattr(recovery, "find_source", collected := AsyncMock())
     monkeypatch.setattr(restore_plans, "settle_above_all_revisions", AsyncMock())
     monkeypatch.setattr(restore_plans, "observe_before_restore", AsyncMock())
     monkeypatch.setattr(restore_plans, "plan", AsyncMock(return_value=cleared))
@@ -456,16 +459,14 @@ def test_unusable_copies_of_surviving_members_are_deleted_too(tmp_path: Path) ->
     state.store.make()
     before = set(state.root.rglob("*"))
     (recovery_folder(state) / "a.db").write_bytes(b"damaged")
-    nothing: Any = None
-    SurvivorCollector((), ("a",), nothing, state, RevisionFloor()).discard()
+    discard_copies(SalvageRequest((), SalvageTerms(state), None, print))
     assert set(state.root.rglob("*")) == before
 
 
 def test_members_with_a_dot_in_their_names_give_separate_snapshots(tmp_path: Path) -> None:
-    nothing: Any = None
-    state = writing(tmp_path)
-    found = SurvivorCollector((), (), nothing, state, RevisionFloor())
-    assert found.snapshot_path("etcd.a") != found.snapshot_path("etcd.b")
+    terms = SalvageTerms(writing(tmp_path))
+    one, other = (MemberSalvage(name, None, terms) for name in ("etcd.a", "etcd.b"))
+    assert one.snapshot_path != other.snapshot_path
 
 
 async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapshot(
@@ -474,15 +475,13 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     copied = salvaged("a", 2, 9, SOURCE, runs=True)
     from_copy = AsyncMock(side_effect=[copied, ClusterFailed("The disk is full.")])
     from_snapshot = AsyncMock(side_effect=[changed(copied, index=10), changed(copied, name="b")])
-    monkeypatch.setattr(SurvivorCollector, "from_copy", from_copy)
-    monkeypatch.setattr(SurvivorCollector, "from_snapshot", from_snapshot)
-    nothing: Any = None
-    state = writing(tmp_path)
-    found = SurvivorCollector(("a", "b"), (), nothing, state, RevisionFloor())
-    async for _ in found.gather():
-        pass
-    assert [(each.name, each.salvaged.index) for each in found.usable] == [("a", 10), ("b", 9)]
-    assert not found.failures
+    monkeypatch.setattr(MemberSalvage, "from_copy", from_copy)
+    monkeypatch.setattr(MemberSalvage, "from_snapshot", from_snapshot)
+    members = [MemberSalvage(name, None, None, AsyncMock()) for name in "ab"]
+    for member in members:
+        await member.read(print)
+    assert [(each.best.name, each.best.salvaged.index) for each in members] == [("a", 10), ("b", 9)]
+    assert not any(each.failure for each in members)
 
 
 def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -> None:

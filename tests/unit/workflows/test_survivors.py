@@ -1,5 +1,7 @@
 """Which members a recovery counts as damaged, and whether a backup has their writes."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from etcdpilot.libs.key_value import KeyValue
@@ -7,20 +9,19 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.workflows.backup.member_salvage import MemberSalvage
 from etcdpilot.workflows.backup.survivor_evidence import compare_writes
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from tests.unit.data_copies import salvaged
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
-    found = SurvivorCollector(("a",), ("b",), None, None, RevisionFloor())
-    for name in "ab":
-        found.note_damage(name, ("a page is torn",))
-    assert list(found.damaged) == ["b"]
+    members = MemberSalvage("a", None, None, AsyncMock()), MemberSalvage("b", None, None)
+    for member in members:
+        member.note_damage(("a page is torn",))
+    assert [member.name for member in members if member.damage] == ["b"]
 
 
 def with_changes(path, changes, users=1, compacted=0, **evidence):

@@ -12,7 +12,8 @@ from etcdpilot.model.reports.survivors import has_majority, loses_least, losses
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.model.state.old_logs import LogEnd
+    from etcdpilot.workflows.backup.source_choice import ChosenSource
 
 USED = "used"
 
@@ -48,34 +49,31 @@ class CopyTable:
     has_uncounted_loss: bool = False  # too few WALs are left to show all acknowledged writes
 
 
-def copy_table(collector: SurvivorCollector, used: DataCopy | None) -> CopyTable:
+def copy_table(chosen: ChosenSource, used: DataCopy | None) -> CopyTable:
     """Compare all copies with the one that the recovery uses, if that is chosen."""
-    loss = collector.loss
-    assert loss is not None
-    members = sorted(collector.usable, key=lambda member: member.name)
-    rows = [member_row(member, collector, used) for member in members]
-    rows += backup_rows(collector, used)
+    loss = chosen.loss
+    members = sorted(chosen.read.members, key=lambda member: member.name)
+    rows = [member_row(member, chosen, used) for member in members]
+    rows += backup_rows(chosen, used)
     rows += kept_rows(loss, listed={row.name for row in rows})
     ages = {copy.name: loss.age_of(copy) for copy in loss.copies if copy.time and not copy.runs}
     return CopyTable(
         loss.causes,
         tuple(replace(row, age=ages.get(row.name, "")) for row in rows),
-        tuple(warnings_about(members, collector, used)),
-        conclusion_about(used, collector) if used else "",
-        used is not None and lacks_majority(collector),
+        tuple(warnings_about(members, chosen, used)),
+        conclusion_about(used, chosen) if used else "",
+        used is not None and lacks_majority(chosen),
     )
 
 
-def member_row(member: DataCopy, collector: SurvivorCollector, used: DataCopy | None) -> CopyRow:
-    is_given_up = member in collector.given_up.values()
+def member_row(member: DataCopy, chosen: ChosenSource, used: DataCopy | None) -> CopyRow:
+    is_damaged = member.name in chosen.read.damage or member.salvaged.corrected_by
     return CopyRow(
         member.name,
         "runs" if member.runs else "no answer",
-        "damaged"
-        if member.name in collector.damaged or member.salvaged.corrected_by
-        else soundness(member),
+        "damaged" if is_damaged else soundness(member),
         member.salvaged.revision,
-        "set aside" if is_given_up else compared(member, used),
+        "set aside" if member.name in chosen.saved_in else compared(member, used),
         member.salvaged.index,
         member.salvaged.certain,
         member.salvaged.doubtful,
@@ -104,11 +102,11 @@ def compared(member: DataCopy, used: DataCopy | None) -> str:
     return f"{plural(-behind, 'revision')} ahead"  # the user has chosen with --member
 
 
-def backup_rows(collector: SurvivorCollector, used: DataCopy | None) -> list[CopyRow]:
+def backup_rows(chosen: ChosenSource, used: DataCopy | None) -> list[CopyRow]:
     """List the stored copies, the best first. Those at the end of a long list share a row."""
-    stored = collector.stored
-    read = {backup.name: backup for backup in (*collector.backups, *collector.only_compared)}
-    own = stored.ranked(used.cluster_id if used else collector.old.id)
+    stored = chosen.read.stores
+    read = {backup.name: backup for backup in (*chosen.read.backups, *chosen.read.only_compared)}
+    own = stored.ranked(used.cluster_id if used else chosen.read.terms.old.id)
     copies = [*own, *(copy for copy in stored.ranked() if copy not in own)]
     shown = [copy for at, copy in enumerate(copies) if at < SHOWN_BACKUPS or copy.name in read]
     rows = []
@@ -137,7 +135,7 @@ def kept_rows(loss: LossReport, listed: set[str]) -> list[CopyRow]:
 
 
 def warnings_about(
-    members: list[DataCopy], collector: SurvivorCollector, used: DataCopy | None
+    members: list[DataCopy], chosen: ChosenSource, used: DataCopy | None
 ) -> list[str]:
     """Say which copies were mended, could not be read, or are given up."""
     notes = [
@@ -145,10 +143,10 @@ def warnings_about(
         for each in members
         if each.salvaged.base
     ]
-    notes += collector.failures
-    notes += [f"Not examined: {name}. {why}" for name, why in collector.stored.unexamined.items()]
-    for path, member in collector.given_up.items():
-        notes.append(f"{member.name}: its keys are not merged. They will be saved in {path}")
+    notes += chosen.read.failure_lines
+    notes += [f"Not examined: {name}. {why}" for name, why in chosen.read.stores.unexamined.items()]
+    for name, path in chosen.saved_in.items():
+        notes.append(f"{name}: its keys are not merged. They will be saved in {path}")
     if used is not None and used.salvaged.note:
         notes.append(f"{used.name}: {used.salvaged.note}")
     if (
@@ -160,20 +158,26 @@ def warnings_about(
     return notes
 
 
-def lacks_majority(collector: SurvivorCollector) -> bool:
+def written_logs(chosen: ChosenSource) -> dict[str, LogEnd]:
+    """Return the logs that count for the kept history, without those of members with no write."""
+    empty = {member.name for member in chosen.read.members if member.has_no_write}
+    return {name: log for name, log in chosen.logs.items() if name not in empty}
+
+
+def lacks_majority(chosen: ChosenSource) -> bool:
     """Tell whether the cluster has run, and the readable WALs are no majority of its voters'."""
-    logs = collector.written_logs() | collector.logs_left_out
-    return bool(collector.old.id) and not has_majority(logs, collector.old.voters)
+    logs = written_logs(chosen)
+    return bool(chosen.read.terms.old.id) and not has_majority(logs, chosen.read.terms.old.voters)
 
 
-def conclusion_about(used: DataCopy, collector: SurvivorCollector) -> str:
+def conclusion_about(used: DataCopy, chosen: ChosenSource) -> str:
     """Say that a copy has all writes, or that its loss cannot be counted. Otherwise return ""."""
-    logs, voters = collector.written_logs() | collector.logs_left_out, collector.old.voters
+    logs, voters = written_logs(chosen), chosen.read.terms.old.voters
     if has_majority(logs, voters):
         if any(losses(used, logs, voters)):
             return ""
         return f"The data of {used.name} has every write that is in the WALs of the members."
-    if not collector.old.id:
+    if not chosen.read.terms.old.id:
         return ""
     return (
         f"Writes that were acknowledged but did not reach {used.name} are lost. "

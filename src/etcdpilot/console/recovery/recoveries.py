@@ -30,7 +30,7 @@ from etcdpilot.model.reports.copies import DataCopy
 if TYPE_CHECKING:
     from etcdpilot.console.selecting.invocation import Invocation
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.backup.source_choice import ChosenSource
 
 MEMBER = click.option(
     "--member", help="Remaining member whose data is used.  [default: the copy that loses least]"
@@ -77,10 +77,10 @@ def recover_cluster(
         if call.prints_text:
             click.echo(clean(f"… {doing}"))
 
-    def show(collector: SurvivorCollector, best: DataCopy | None) -> None:
+    def show(chosen: ChosenSource, best: DataCopy | None) -> None:
         """Print the table of the copies, unless the output is JSON."""
         if call.prints_text:
-            click.echo(survivors_text(collector, best))
+            click.echo(survivors_text(chosen, best))
 
     async def recover() -> None:
         """Open the backup if there is one, and run the recovery."""
@@ -98,9 +98,9 @@ def recover_cluster(
         print_ending(cluster, completed_restore(cluster.state), backup_task(cluster))
 
 
-def survivors_text(collector: SurvivorCollector, used: DataCopy | None) -> str:
+def survivors_text(chosen: ChosenSource, used: DataCopy | None) -> str:
     """Say what is missing or damaged, what each copy would give, and which writes may be lost."""
-    table = copy_table(collector, used)
+    table = copy_table(chosen, used)
     lines = ["", *cause_lines(table.causes)] if table.causes else []
     lines += ["", comparison_text(table.rows), ""] if table.rows else [""]
     lines += [clean(f"! {each}") for each in table.warnings]

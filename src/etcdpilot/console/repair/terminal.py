@@ -38,7 +38,7 @@ from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster import Cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.backup.source_choice import ChosenSource
     from etcdpilot.workflows.repair.report import RepairReport
 
 AT_WORK = "… "  # the mark of a message that only says what is under way
@@ -113,7 +113,7 @@ class RepairTerminal:
             self.screen.release_held_back()
             self.screen.print_paragraph(text)
 
-    def show_copies(self, copies: SurvivorCollector, best: DataCopy | None) -> None:
+    def show_copies(self, copies: ChosenSource, best: DataCopy | None) -> None:
         """Print how the copies of the data compare with `best`, which a rebuild would use."""
         table = copy_table(copies, best)
         self.has_uncounted_loss = table.has_uncounted_loss

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.way_back import WayBack
-    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.backup.source_choice import ChosenSource
     from etcdpilot.workflows.context.cluster import Cluster
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -127,7 +127,7 @@ class PageRepair(RepairTerminal):
     def show_finding(self, finding: Finding) -> None:
         self.publish(finding)
 
-    def show_copies(self, copies: SurvivorCollector, best: DataCopy | None) -> None:
+    def show_copies(self, copies: ChosenSource, best: DataCopy | None) -> None:
         self.publish(copy_table(copies, best))
 
     def show_loss(self, loss: LossReport) -> None:

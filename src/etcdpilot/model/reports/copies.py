@@ -27,6 +27,7 @@ from etcdpilot.model.state.member_state import majority
 
 if TYPE_CHECKING:
     from etcdpilot.libs.key_value import KeyValue
+    from etcdpilot.libs.snapshot.table_values import StoredMember
     from etcdpilot.libs.wal.summary import EntryMark
     from etcdpilot.model.state.restore_record import RestoreSource
 
@@ -104,6 +105,7 @@ class Salvaged(Struct, frozen=True):
     are_values_checked: bool = True  # by a checksum, the WAL, or another copy
     corrected_by: str = ""  # the copy whose records have replaced damaged ones
     writes: tuple[KeyValue, ...] = ()  # its newest committed ones, digested
+    members: tuple[StoredMember, ...] = ()  # its member list, with the changes in its WAL
 
     @property
     def revision(self) -> int:

@@ -36,7 +36,7 @@ class SourceCandidates(Struct, frozen=True):
     """
 
     members: Copies  # those that gave a snapshot
-    logs: Mapping[str, LogEnd]  # of those with writes, also if their data cannot be used
+    logs: Mapping[str, LogEnd]  # also if their data cannot be used
     backups: Sequence[DataCopy] = ()  # the stored copies that were read
     stored: Sequence[DataCopy] = ()  # all of them, the highest revision first
     logs_left_out: Mapping[str, LogEnd] = field(default_factory=dict)
@@ -45,6 +45,12 @@ class SourceCandidates(Struct, frozen=True):
     served: Mapping[str, int] = field(default_factory=dict)  # revisions that clients have seen
     conflicts: Sequence[RecordConflict] = ()
     unread: Sequence[DataCopy] = ()  # stores and stored copies, each with its problem
+
+    @property
+    def written_logs(self) -> dict[str, LogEnd]:
+        """Leave out the logs of members that have stored no write, whose terms mean nothing."""
+        empty = {member.name for member in self.members if member.has_no_write}
+        return {name: log for name, log in self.logs.items() if name not in empty}
 
 
 class SourceWish(Struct, frozen=True):
@@ -142,7 +148,7 @@ def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     file, or if the named member has no usable data. A named member limits the choice to its
     history.
     """
-    rivals = tuple(read.members) if wish.is_split else rivals_among(read.members, read.logs)
+    rivals = tuple(read.members) if wish.is_split else rivals_among(read.members, read.written_logs)
     if wish.member is None and (wish.insists or not rivals):
         member = best_source(read.members)
         return SourceDecision(member, best_source(read.members, read.backups))
@@ -223,8 +229,8 @@ def losses_in_logs(
     Of a member that is left out, only entries that were found count. Members of other histories do
     not count, nor do the peers of a named member if the wish gives up their later writes.
     """
-    history = decision.history or read.logs
-    logs = {name: log for name, log in read.logs.items() if name in history}
+    history = decision.history or read.written_logs
+    logs = {name: log for name, log in read.written_logs.items() if name in history}
     logs |= {x: log for x, log in read.logs_left_out.items() if log.goes_beyond(chosen.salvaged)}
     if wish.member and wish.covers_logs:
         counting = (chosen.name, *wish.newer)
@@ -304,7 +310,7 @@ def unread_copies(
     """
     owner = decision.member.name if decision.member else ""
     voters = read.voters.get(owner, ())
-    if decision.history or has_majority({**read.logs, **read.logs_left_out}, voters):
+    if decision.history or has_majority({**read.written_logs, **read.logs_left_out}, voters):
         return
     revision = chosen.salvaged.revision
     for copy in read.unread:

@@ -1,34 +1,27 @@
-"""Describes what a restore, a recovery or a rebuild would lose, for its question."""
+"""Lists the copies of a cluster with a cluster file, and says what a restore would lose."""
 
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from copy import replace
 from datetime import UTC, datetime
-from itertools import permutations
 from pathlib import Path
 
 from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, ListedCopy, LossReport
-from etcdpilot.model.lost_writes import lacking
+from etcdpilot.model.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.copies import Content, Copies, CopyKind, DataCopy
+from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import time_in
-from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.data import lost_data, other_owner
 from etcdpilot.planning.commands.recover_quorum import members_with_former_data
-from etcdpilot.planning.repair.source import SourceDecision
 from etcdpilot.state.places import RECOVERY
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import sites_of
@@ -51,7 +44,7 @@ async def start_survey(context: ClusterContext, inputs: PlanningInput) -> LossSu
 
     It has the running voters, and the reason why the data of each other member cannot be used.
     """
-    survey, observed = LossSurvey(context.clock.now()), inputs.observed
+    survey, observed = LossSurvey(context.clock.now(), state=context.state), inputs.observed
     try:
         survey.sites = await sites_of(context, former=False)
     except EtcdpilotError as error:
@@ -153,15 +146,12 @@ async def loss_by_restore(
         survey.add(DataCopy(name, ""), "files deleted or moved")
         survey.may_serve[name] = True
         present.append(survey.row(name))
-    serving = survey.accepting_writes()
-    is_in_doubt = not serving or (present[0].revision or 0) < source.revision
+    is_in_doubt = not survey.accepting_writes() or (present[0].revision or 0) < source.revision
     if is_in_doubt or split_name(source.name):
         survey.reads_volumes = context.lock is not None and not present
-        await survey.add_kept(context.state)
-    pairs = [(copy.name, source.name) for copy in present]
+        await survey.add_kept()
     offer_command = restore_command_for(lost) if is_in_doubt else None
-    report = await survey.report(source.name, pairs, offer_command)
-    return replace(report, open_ended=serving)
+    return await survey.report(source.name, [copy.name for copy in present], offer_command)
 
 
 def with_newer_backups(loss: LossReport, newest: NewestData) -> LossReport:
@@ -200,159 +190,17 @@ def why_newer(copy: ListedCopy, used: ListedCopy) -> str:
     return ", ".join(reasons)
 
 
-async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> None:
-    """Add the members' data and the backups that a recovery has read to the list of copies.
-
-    That includes the writes which only the WALs have, and why some data cannot be used.
-    """
-    survey.survivors = tuple(collector.usable)
-    for name, reading in collector.readings.items():
-        if reading.damage:
-            survey.causes.pop(name, None)
-            survey.add_cause(name, DataTrouble.DAMAGED, "; ".join(reading.damage))
-        elif reading.failure:
-            survey.add_cause(name, DataTrouble.UNUSABLE if reading.log else DataTrouble.MISSING)
-    stopped = [survivor.name for survivor in collector.usable if not survivor.runs]
-    await survey.add_stopped(stopped)  # for the age of their data
-    for survivor in collector.usable:
-        copy = survey.copies.get(survivor.name, DataCopy(survivor.name, ""))
-        data = survivor.salvaged
-        keys = None if data.certain is None else data.certain + data.doubtful
-        add_survivor(
-            survey, copy.with_content(keys=keys).with_process(runs=survivor.runs), survivor
-        )
-    for backup in collector.backups:
-        add_survivor(survey, backup, backup)
-    survey.add_stored(collector.stored, collector.old.id, SHOWN_BACKUPS)
-
-
-def add_survivor(survey: LossSurvey, copy: DataCopy, survivor: DataCopy) -> None:
-    """Add a copy with what its snapshot shows: the cluster ID, the revision and that of auth."""
-    path = Path(survivor.salvaged.source.path)
-    copy = replace(
-        copy.with_content(revision=survivor.salvaged.revision), cluster_id=survivor.cluster_id
-    )
-    with suppress(OSError, Corrupt), BoltFile.open(path) as database:
-        tables = read_tables(database)
-        has_auth = copy.content.has_auth or tables.auth_enabled  # a salvage may have turned it off
-        copy = copy.with_content(auth_revision=tables.auth_revision, has_auth=has_auth)
-    survey.add_snapshot(copy, path)
-
-
-def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecision:
-    """Return the decision with a loss if a kept copy of this cluster has more writes.
-
-    Such a copy is never chosen unasked, but `--rebuild` alone must not pass it over either. A
-    decision that has losses already, chooses a history, or has chosen no data of a known cluster is
-    returned unchanged.
-    """
-    chosen = decision.chosen
-    if chosen is None or decision.lost or decision.history or not chosen.cluster_id:
-        return decision
-    used, revision = loss.copy(chosen.name), chosen.salvaged.revision
-    further = [
-        copy
-        for copy in loss.copies
-        if copy.origin is CopyOrigin.KEPT
-        and copy.cluster_id == chosen.cluster_id
-        and ((copy.revision or 0) > revision or copy.has_later_users(used))
-    ]
-    if not further:
-        return decision
-    kept = max(further, key=lambda copy: (copy.revision, copy.auth_revision or 0))
-    sentence = f"The data of {chosen.name} lacks writes of the kept copy {kept.name}."
-    lost = lacking(chosen.name, revision, kept.name, kept.revision, sentence)
-    return replace(decision, lost=(lost,))
-
-
-def heads_of_histories(survivors: Iterable[DataCopy], compared: Copies) -> list[str]:
-    """Name one survivor of each history, the highest revision first.
-
-    A survivor is left out if one that is named before it is known to contain its writes.
-    """
-    heads: list[DataCopy] = []
-    for survivor in sorted(
-        survivors, key=lambda survivor: (-survivor.salvaged.revision, survivor.name)
-    ):
-        if not any(compared.compare(head, survivor) is Relation.CONTAINS for head in heads):
-            heads.append(survivor)
-    return [survivor.name for survivor in heads]
-
-
-async def loss_by_decision(
-    survey: LossSurvey,
-    collector: SurvivorCollector,
-    decision: SourceDecision,
-    command_to_use: Callable[[str], Command],
+async def loss_without_data(
+    context: ClusterContext, inputs: PlanningInput, lost: Collection[str]
 ) -> LossReport:
-    """Report what the chosen data lacks, by comparing it with each copy that may have more.
-
-    If the user must still choose a history, the histories are compared with each other instead.
-    `command_to_use` gives the command that takes a kept copy.
-    """
-    serving, conflicts = survey.accepting_writes(), tuple(collector.conflicts)
-    if decision.rivals:
-        names = heads_of_histories(decision.rivals, collector.members)
-        if len(names) < 2:
-            names = [rival.name for rival in decision.rivals]
-        pairs = [(other, kept) for kept, other in permutations(names, 2)]
-        report = await survey.report("", pairs, None)
-        return replace(report, open_ended=serving, follows_table=True, conflicts=conflicts)
-    used = decision.chosen.name if decision.chosen else ""
-    others = heads_of_histories(decision.given_up, collector.members)
-    if decision.takes_file and decision.source and collector.base:
-        used, others = decision.source.name, heads_of_histories(collector.usable, collector.members)
-        copy = copy_of_source(decision.source, collector.base.manifest)
-        survey.add_snapshot(copy, Path(decision.source.path))
-    elif decision.chosen:
-        given_up = {survivor.name for survivor in decision.given_up}
-        serving = tuple(name for name in serving if name in given_up)
-        others += best_unused_copy(collector, decision, decision.chosen)
-    report = await survey.report(used, [(name, used) for name in others], command_to_use)
-    return replace(report, open_ended=serving, follows_table=True, conflicts=conflicts)
-
-
-def best_unused_copy(
-    collector: SurvivorCollector, decision: SourceDecision, in_use: DataCopy
-) -> list[str]:
-    """Return the name of the one copy that best shows what `in_use` lacks, or an empty list.
-
-    That is the other copy with the highest revision, if it is ahead of `in_use` or writes are known
-    to be lost. Given-up copies do not count, nor backups once a history is chosen.
-    """
-    copies = list(collector.usable)
-    if not decision.history:
-        copies += collector.backups
-    unused = [copy for copy in copies if copy.name != in_use.name and copy not in decision.given_up]
-    ahead = [copy for copy in unused if copy.salvaged.revision > in_use.salvaged.revision]
-    if ahead:
-        return heads_of_histories(ahead, collector.members)[:1]
-    return heads_of_histories(unused, collector.members)[:1] if decision.lost else []
-
-
-async def loss_by_recovery(
-    context: ClusterContext,
-    inputs: PlanningInput,
-    collector: SurvivorCollector | None,
-    decision: SourceDecision,
-    lost: Collection[str],
-) -> LossReport:
-    """Report all copies of the data, and which writes a recovery by this decision would lose.
-
-    `collector` is None if no member has data to copy. Then only backups and kept copies are listed.
-    """
+    """List the backups and the kept copies, if no member has data for a recovery."""
     survey = await start_survey(context, inputs)
-    if collector is None:
-        await survey.add_stopped(list(survey.causes))
-        stored = await stored_copies(context, inputs.observed.reachable, STORE_SECONDS)
-        survey.add_stored(stored, inputs.recorded.cluster_id)
-    else:
-        await add_survivors(survey, collector)
-    survey.reads_volumes = context.lock is not None and not (collector and collector.usable)
-    await survey.add_kept(context.state)
-    if collector is None:
-        return await survey.report("", (), restore_command_for(lost))
-    return await loss_by_decision(survey, collector, decision, restore_command_for(lost))
+    await survey.add_stopped(list(survey.causes))
+    stored = await stored_copies(context, inputs.observed.reachable, STORE_SECONDS)
+    survey.add_stored(stored, inputs.recorded.cluster_id)
+    survey.reads_volumes = context.lock is not None
+    await survey.add_kept()
+    return await survey.report("", (), restore_command_for(lost), ())
 
 
 def require_named_source(loss: LossReport, to_backup: Remedy) -> None:

@@ -3,193 +3,263 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+import shutil
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 from copy import replace
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, within
-from etcdpilot.backups.save import save_to_store
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.data_directory.local_copy import is_unchanged
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.data_directory.wal_extent import log_end
+from etcdpilot.libs.durable_files import rename_durably
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.samples import (
-    newest_writes,
-)
+from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
+from etcdpilot.libs.wal.entries import WalEntries
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.copies import DataCopy, Process, Salvaged
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.reports.survivors import loses_least, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.starts.data_copies import (
     copy_of_data,
+    entries_of_copy,
     read_at_rest,
     report_of_copy,
     v2_keys_of_copy,
     wal_of_copy,
 )
-from etcdpilot.observing.starts.failed_starts import damage_of
+from etcdpilot.observing.starts.failed_starts import damage_of, examine, start_damage
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import recovery_folder
-from etcdpilot.workflows.backup.member_reading import MemberReading
+from etcdpilot.workflows.backup.earlier_reading import EarlierReading
 from etcdpilot.workflows.backup.survivor_evidence import OldCluster, lost_revisions
-from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
+
+type Tell = Callable[[str], None]  # takes a line of progress
+
+
+@dataclass(frozen=True)
+class SalvageTerms:
+    """Says where the snapshots of one salvage go, and of which cluster its data must be."""
+
+    state: StateFolder
+    floor: RevisionFloor = RevisionFloor()
+    old: OldCluster = OldCluster()
+
+    def verified(self, name: str, path: Path) -> RestoreSource:
+        """Verify the snapshot of a member's data in this thread, and return it as a source."""
+        return restore_source.verify_source_blocking(path, f"the data of {name}", TERMS, self.floor)
 
 
 @dataclass
 class MemberSalvage:
-    """Reads the `running` and `stopped` members, and notes in `readings` what their files show.
+    """Reads one member once. Its `best` snapshot is the result, beside what its files show."""
 
-    The data of the members in `left_out` must not be used.
-    """
+    name: str
+    place: Driver | MemberData
+    terms: SalvageTerms
+    take_snapshot: Callable[[str], Awaitable[Path]] | None = None  # only if it serves
+    runs: bool = False  # as far as the caller knows
+    delays_commits: bool = False  # its process may have more writes than files that look complete
+    # Only a rebuild in place has this. It reads twice, and knows nothing else about its members.
+    earlier: EarlierReading | None = None
 
-    running: tuple[str, ...]
-    stopped: tuple[str, ...]
-    driver: Callable[[str], Driver | MemberData]
-    state: StateFolder
-    floor: RevisionFloor
-    left_out: tuple[str, ...] = ()
-    old: OldCluster = field(default_factory=OldCluster)
-    context: ClusterContext | None = None  # for snapshots of the running members
-    readings: dict[str, MemberReading] = field(init=False)  # of the running and the stopped
+    best: DataCopy | None = None
 
-    def __post_init__(self) -> None:
-        """Begin an empty record for each member."""
-        self.readings = {name: MemberReading() for name in (*self.running, *self.stopped)}
+    # What its files show.
+    folder: Path | None = None  # their copy on this machine
+    log: LogEnd | None = None  # also of unusable data; None without data
+    report: DataReport | None = None
+    wal: WalEntries | None = None
+    v2_keys: int | None = None  # None if they were not counted
+    member_id: int = 0
+
+    # What is wrong with them.
+    damage: tuple[str, ...] = ()  # why the member cannot start with its data
+    is_incomplete: bool = False  # another snapshot may help, as a base for its WAL
+    failure: str = ""  # why it gave no snapshot
+    copy_error: HostFailed | None = None  # also if its process gave a snapshot
 
     @property
-    def damaged(self) -> set[str]:
-        """Name the members that cannot start with their data."""
-        return {name for name, each in self.readings.items() if each.damage}
+    def snapshot_path(self) -> Path:
+        """Return the path in the recovery folder for the snapshot that its files give."""
+        return (recovery_folder(self.terms.state) / f"{self.name}.db").absolute()
 
-    def snapshot_path(self, name: str) -> Path:
-        """Return the path in the recovery folder for the snapshot salvaged from this member."""
-        return (recovery_folder(self.state) / f"{name}.db").absolute()
+    def begin(self, folders: AsyncExitStack) -> tuple[asyncio.Task[object], ...]:
+        """Check its data on its host and fetch it, and return the tasks that do both."""
+        self.examination = asyncio.create_task(self.damage_in_place())
+        self.fetched = asyncio.create_task(self.fetch(folders))
+        return self.fetched, self.examination
 
-    async def download_snapshot(self, name: str) -> Path:
-        """Download a snapshot from a running member, and return its path."""
-        context = self.context
-        assert context is not None
-        # It is plain. So where backups are encrypted, it must not outlast the recovery.
-        encrypts = Keyring.of(context.wanted, self.state).settings.encrypt_to
-        folder = recovery_folder(self.state) / ".snapshots" if encrypts else self.state.backups
-        store = DirectoryStore(folder)
-        saved = await save_to_store(
-            context.connection, name, context.wanted.name, store, context.clock
-        )
-        return folder / saved.manifest.snapshot_name
+    async def damage_in_place(self) -> tuple[str, ...]:
+        """Return the damage that keeps it from starting. Unchanged files are checked once."""
+        if self.earlier:
+            self.earlier.forget_changed((await self.place.look()).listed)
+            if self.earlier.evidence:
+                return start_damage(self.earlier.evidence)
+        return await damage_of(self.place.run_script, self.place.member_location())
 
-    async def from_snapshot(self, name: str) -> DataCopy:
-        """Take and verify a snapshot of a running member, and return it as a survivor."""
-        path = await self.download_snapshot(name)
-        with BoltFile.open(path) as database:
-            progress, writes = read_progress(database), newest_writes(database)
-        note = "Its files could not be used completely, so this is its snapshot."
-        source = await self.verify(name, path)
-        data = Salvaged(source, progress.term, progress.consistent_index, note, writes=writes)
-        # The SHA-256 of this snapshot is of pages that may have been damaged before.
-        return self.with_evidence(name, replace(data, are_values_checked=False))
+    async def finish_examination(self) -> None:
+        """Wait for the check on its host, which runs during the salvage, and note the damage."""
+        self.damage = await self.examination or self.damage
 
-    @asynccontextmanager
-    async def fetching(self) -> AsyncIterator[None]:
-        """Check and fetch the data of all members at once, and delete the copies afterwards.
+    async def fetch(self, folders: AsyncExitStack) -> Path:
+        """Copy its data directory to this machine, for as long as `folders` is open."""
+        if self.earlier:  # the check decides whether that still holds
+            await self.finish_examination()
+        folder = recovery_folder(self.terms.state) / self.name
+        return await folders.enter_async_context(copy_of_data(self.place, folder))
 
-        They are salvaged one after the other, which limits the memory.
+    async def read(self, tell: Tell) -> None:
+        """Make a snapshot from the copy of its files, or note why that fails.
+
+        A member that serves is also asked for a snapshot if the copy may lack writes.
         """
-        async with AsyncExitStack() as folders:
-            tasks: list[asyncio.Task[object]] = []
-            for name, reading in self.readings.items():
-                reading.examination = asyncio.create_task(self.damage_in_place(name))
-                reading.fetch = asyncio.create_task(self.fetch(name, folders))
-                tasks += (reading.fetch, reading.examination)
+        name = self.name
+        tell(f"copying the data of {name} and applying its log to the copy")
+        self.log, is_complete = LogEnd(), False
+        try:
+            self.best = await self.from_copy()
+            is_complete = not any(losses(self.best, {name: self.log}))
+        except VolumeIsEmpty as error:  # like a host without data, it has no writes to lose
+            self.log, self.failure = None, error.what
+        except EtcdpilotError as error:
+            self.failure = f"{error.what} {error.why}".strip()
+            if isinstance(error, HostFailed):
+                self.copy_error = error
+            tell(f"the copied data of {name} cannot be used: {error.what}")
+        if is_complete and self.folder:
+            self.is_incomplete = False
+            await asyncio.to_thread(shutil.rmtree, self.folder / "member/snap", ignore_errors=True)
+        may_lack_writes = self.log is not None and (self.delays_commits or not is_complete)
+        if self.take_snapshot and may_lack_writes:
+            tell(f"taking a snapshot of {name}, which is running")
             try:
-                yield
-            finally:
-                await cancel_all(*tasks)
+                self.keep_if_better(await self.from_snapshot(await self.take_snapshot(name)))
+            except EtcdpilotError as error:
+                tell(f"no snapshot from {name}: {error.what}")
+        if self.earlier and self.failure and self.is_incomplete:
+            self.note_if_lost()
 
-    async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
-        """Copy a member's data directory to this machine, for as long as `folders` is open."""
-        folder = recovery_folder(self.state) / name
-        return await folders.enter_async_context(copy_of_data(self.driver(name), folder))
+    def note_if_lost(self) -> None:
+        """Count data that gives nothing and has no WAL as a lost disk, and not as a damaged one."""
+        if self.folder and not (self.folder / "member/wal").exists():
+            self.log, self.is_incomplete, self.damage = None, False, ()
+            if not (self.folder / "member").exists():
+                self.failure = f"{self.place.member_location().data} has no data."
 
-    async def from_copy(self, name: str) -> DataCopy:
-        """Copy a member's data directory, salvage the copy, and return the result as a survivor.
+    def keep_if_better(self, new: DataCopy) -> bool:
+        """Replace its snapshot by `new` if that loses less, and tell whether it did."""
+        if self.best is not None and loses_least((self.best, new)) is not new:
+            return False
+        self.best, self.failure = new, ""
+        return True
 
-        Raise an EtcdpilotError if that fails. The damage seen on its host is noted in any case.
-        """
-        reading = self.readings[name]
-        assert reading.fetch is not None
-        try:
-            data = await reading.fetch
-            return await read_at_rest(data, lambda: self.read_copy(name, data))
-        except EtcdpilotError:
-            await reading.finish_examination()
-            raise
-        except OSError as error:  # large local files are read from the member's own disk
-            reading.is_incomplete = False
-            await reading.finish_examination()
-            what = f"The data of {name} cannot be read."
-            raise HostFailed(name, what, why=f"{error.strerror}.") from error
+    def note_damage(self, of_copy: tuple[str, ...]) -> None:
+        """Note the damage found in a copy, unless the member serves or has damage noted already.
 
-    async def read_copy(self, name: str, data: Path) -> DataCopy:
-        """Salvage the copied data directory of a member, and note its log, v2 keys and damage."""
-        reading = self.readings[name]
-        log = reading.log = await asyncio.to_thread(log_end, data / "member" / "wal")
-        reading.folder, reading.is_incomplete = data, True
-        reading.report = await asyncio.to_thread(report_of_copy, data)
-        reading.wal = await asyncio.to_thread(wal_of_copy, data)
-        reading.v2_keys = await asyncio.to_thread(v2_keys_of_copy, data, reading.wal)
-        try:
-            result, survivor = await self.salvaged(name, self.snapshot_path(name), None)
-        except ClusterFailed as error:
-            self.note_damage(name, (error.why.removesuffix("."),))
-            raise
-        self.note_damage(name, damage_in(data, result))
-        if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
-            reading.log = replace(log, is_certain=False)
-        return survivor
-
-    async def damage_in_place(self, name: str) -> tuple[str, ...]:
-        """Check a member on its own host, and return the damage that keeps it from starting."""
-        driver = self.driver(name)
-        return await damage_of(driver.run_script, driver.member_location())
-
-    def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
-        """Note the damage found in a copy, unless its member runs or has damage noted already.
-
-        One that runs may have written while it was copied. It may even be part of a quorum that
+        One that serves may have written while it was copied. It may even be part of a quorum that
         cannot be seen from here, so only its log can show that it is damaged.
         """
-        if name not in self.running and name not in self.damaged:
-            self.readings[name].damage = of_copy
+        if not (self.take_snapshot or self.damage):
+            self.damage = of_copy
 
-    async def salvaged(
-        self, name: str, out: Path, base: BackupInput | None
-    ) -> tuple[Salvage, DataCopy]:
-        """Salvage a member's copied data into the snapshot `out`; return report and survivor.
+    async def from_snapshot(self, path: Path) -> DataCopy:
+        """Verify the snapshot that its process has given."""
+        with BoltFile.open(path) as database:
+            progress, writes = read_progress(database), newest_writes(database)
+            members = read_tables(database).members
+        note = "Its files could not be used completely, so this is its snapshot."
+        source = await asyncio.to_thread(self.terms.verified, self.name, path)
+        data = Salvaged(source, progress.term, progress.consistent_index, note, writes=writes)
+        # The SHA-256 of this snapshot is of pages that may have been damaged before.
+        return self.as_copy(replace(data, are_values_checked=False, members=members), runs=True)
 
-        A `base` fills the gaps. Raise ClusterFailed if the data gives nothing, or is not of this
-        cluster.
+    async def from_copy(self) -> DataCopy:
+        """Salvage the copy of its files, or raise an EtcdpilotError.
+
+        The damage seen on its host is noted in any case.
+        """
+        try:
+            data = await self.fetched
+            return await read_at_rest(data, lambda: self.read_copy(data))
+        except EtcdpilotError:
+            await self.finish_examination()
+            raise
+        except OSError as error:  # large local files are read from the member's own disk
+            self.is_incomplete = False
+            await self.finish_examination()
+            what = f"The data of {self.name} cannot be read."
+            raise HostFailed(self.name, what, why=f"{error.strerror}.") from error
+
+    async def read_copy(self, data: Path) -> DataCopy:
+        """Salvage the copied data directory, and note its log, v2 keys and damage.
+
+        An earlier salvage of the same files is reused.
+        """
+        log = self.log = await asyncio.to_thread(log_end, data / "member" / "wal")
+        self.folder, self.is_incomplete = data, True
+        self.report = await asyncio.to_thread(report_of_copy, data)
+        self.wal = await asyncio.to_thread(wal_of_copy, data)
+        self.v2_keys = await asyncio.to_thread(v2_keys_of_copy, data, self.wal)
+        known = self.earlier.salvage if self.earlier else None
+        try:
+            result, salvaged = known or await self.salvage(self.snapshot_path, None)
+        except ClusterFailed as error:
+            self.note_damage((error.why.removesuffix("."),))
+            raise
+        if self.earlier:
+            self.earlier.salvage = result, salvaged
+        self.member_id = result.member_id
+        self.note_damage(damage_in(data, result))
+        if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
+            self.log = replace(log, is_certain=False)
+        return self.as_copy(salvaged, runs=await self.is_running())
+
+    async def apply_log_to(self, base: BackupInput) -> None:
+        """Apply its WAL to the snapshot `base`, and keep the result if it loses less."""
+        assert self.folder is not None
+        if self.earlier:
+            self.earlier.salvage = None  # the new snapshot may take the place of that one
+        trial = self.folder.with_name("trial.db")
+        result, salvaged = await self.salvage(trial, base)
+        self.member_id = result.member_id
+        copy = self.as_copy(salvaged, runs=await self.is_running())
+        source = replace(salvaged.source, path=str(self.snapshot_path))
+        if self.keep_if_better(copy.with_snapshot(source=source)):
+            rename_durably(trial, self.snapshot_path)
+
+    async def is_running(self) -> bool:
+        """Tell whether its etcd runs. For a rebuild in place, its host is asked too."""
+        if self.runs or self.earlier is None:
+            return self.runs
+        if self.earlier.evidence:
+            return bool(self.earlier.evidence.runs)
+        place = self.place.member_location()
+        return bool((await examine(self.place.run_script, place, with_data=False)).runs)
+
+    async def salvage(self, out: Path, base: BackupInput | None) -> tuple[Salvage, Salvaged]:
+        """Salvage its copied data into the snapshot `out`. A `base` fills the gaps.
+
+        Raise ClusterFailed if the data gives nothing, or is not of this cluster.
         """
         from etcdpilot.libs.salvage.pipeline import salvage
 
-        reading = self.readings[name]
-        data, report = reading.folder, reading.report
+        name, data, report = self.name, self.folder, self.report
         assert data is not None and report is not None
         out.unlink(missing_ok=True)
         try:
@@ -199,7 +269,7 @@ class MemberSalvage:
                     find_places(data),
                     out,
                     base=base.path if base else None,
-                    wal=reading.wal,
+                    wal=self.wal,
                     passes=meter.begin,
                 )
         except Unsalvageable as why:
@@ -209,11 +279,11 @@ class MemberSalvage:
             raise HostFailed("this machine", what, why=f"{error.strerror}.") from error
         if not is_unchanged(data):
             raise HostFailed(name, f"The data of {name} has changed while it was read.")
-        if not self.old.may_own(result):
-            reading.log, reading.is_incomplete = LogEnd(), False
+        if not self.terms.old.may_own(result):
+            self.log, self.is_incomplete = LogEnd(), False
             raise ClusterFailed("It is not used.", why="It is the data of another cluster.")
         salvaged = Salvaged(
-            await self.verify(name, out),
+            await asyncio.to_thread(self.terms.verified, name, out),
             result.term,
             result.consistent_index,
             " ".join(result.notes),
@@ -224,37 +294,42 @@ class MemberSalvage:
             base=base.name if base else "",
             are_values_checked=result.are_values_checked and not (base and base.unchecked),
             uncommitted=result.uncommitted,
+            members=result.members,
         )
-        await reading.finish_examination()
+        await self.finish_examination()
         # Only committed writes count: those of a deposed leader were replaced by others.
-        writes = () if reading.damage else report.writes
+        writes = () if self.damage else report.writes
         if salvaged.is_exact and not salvaged.uncommitted:
             with BoltFile.open(out) as database:
                 writes = newest_writes(database)
-        return result, self.with_evidence(name, replace(salvaged, writes=writes))
+        return result, replace(salvaged, writes=writes)
 
-    def with_evidence(self, name: str, salvaged: Salvaged) -> DataCopy:
-        """Return the survivor with the IDs, log and revision by which copies are compared.
+    def as_copy(self, salvaged: Salvaged, *, runs: bool) -> DataCopy:
+        """Return its data with this snapshot, and the IDs, log and revision that compare it.
 
         These come from the member's files, but a salvage may reach further than etcd can read them.
         """
-        reading = self.readings[name]
-        report = reading.report or DataReport()
+        report = self.report or DataReport()
         log = replace(report.log, last=max(report.log.last, salvaged.index))
         log = replace(log, term=max(log.term, salvaged.term))
         report = replace(report, log=log, revision=salvaged.revision, unapplied=0)
-        report = replace(report, has_v2_keys=bool(reading.v2_keys))
+        report = replace(report, has_v2_keys=bool(self.v2_keys))
         if report.has_no_write:  # the salvage also has what was only in the WAL
             with BoltFile.open(Path(salvaged.source.path)) as database:
                 tables = read_tables(database)
             report = replace(report, has_keyless_writes=tables.has_keyless_writes)
-        copy = DataCopy(name, report.cluster_id or self.old.id).with_files(report)
-        return replace(copy, process=Process(runs=name in self.running), snapshot=salvaged)
+        member_id = report.member_id or (as_hex(self.member_id) if self.member_id else "")
+        copy = DataCopy(self.name, report.cluster_id or self.terms.old.id, member_id)
+        return replace(copy.with_files(report), process=Process(runs), snapshot=salvaged)
 
-    async def verify(self, name: str, path: Path) -> RestoreSource:
-        """Verify the snapshot of a member's data, and return it as the source of a restore."""
-        return await asyncio.to_thread(self.verified, name, path)
-
-    def verified(self, name: str, path: Path) -> RestoreSource:
-        """Do that in this thread."""
-        return restore_source.verify_source_blocking(path, f"the data of {name}", TERMS, self.floor)
+    def look_up(self, indexes: set[int]) -> None:
+        """Add the entries at these indexes of its WAL to the log of its copy."""
+        copy = self.best
+        missing = indexes - copy.log.marks.keys() if copy else set()
+        if not (copy and self.folder and self.report and missing):
+            return
+        try:
+            older = entries_of_copy(self.folder, copy.member_id, missing)
+        except OSError:  # as without that file, the keys decide
+            return
+        self.best = replace(copy, log=replace(copy.log, marks={**older.marks, **copy.log.marks}))

@@ -1,36 +1,44 @@
 """Recovers a cluster from the data of its surviving members.
 
-`survivors.py` copies that data, `planning/repair/source.py` chooses among the copies, and the
+`survivors.py` copies that data, `source_choice.py` chooses among the copies, and the
 chosen one is restored like any other snapshot.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from copy import replace
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
+from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.backups.v2_keys import export_v2
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.clearance import Clearance, open_topic
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
+from etcdpilot.model.reports.copies import DataCopy, Salvaged
 from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.reports.histories import History, contested, sides_of
 from etcdpilot.model.reports.survivors import RECOVER_DATA, RECOVERIES
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import (
+    Survivors,
     find_survivors,
     has_single_copy,
     known_voters,
@@ -42,22 +50,24 @@ from etcdpilot.planning.commands.recover_quorum import (
     raft_group,
     survivors_among,
 )
-from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose, rivals_among
+from etcdpilot.planning.repair.source import SourceWish, rivals_among
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
-from etcdpilot.state.restores import begun, note_planned, unfinished
+from etcdpilot.state.restores import begun, note_planned, recovery_folder, unfinished
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.losses import (
-    loss_by_recovery,
     loss_by_restore,
+    loss_without_data,
     offering_kept_copies,
-    with_kept_losses,
+    restore_command_for,
+    start_survey,
+    way_to_restore,
 )
+from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms, Tell
 from etcdpilot.workflows.backup.recovery_refusals import (
     choice_refusal,
     loss_refusal,
     require_data,
-    require_named_backup,
     require_same_choice,
 )
 from etcdpilot.workflows.backup.restore_plans import (
@@ -66,8 +76,14 @@ from etcdpilot.workflows.backup.restore_plans import (
     with_interrupted_options,
 )
 from etcdpilot.workflows.backup.restored_auth import unless_opened
+from etcdpilot.workflows.backup.source_choice import ChosenSource, choose_source
 from etcdpilot.workflows.backup.survivor_evidence import OldCluster
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.workflows.backup.survivors import (
+    SalvagedCopies,
+    SalvageRequest,
+    discard_copies,
+    salvage_copies,
+)
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Change, Dialog
@@ -89,14 +105,14 @@ class QuorumRecovery:
 
     options: RestoreOptions
     member: str | None
-    report: Callable[[str], None]
-    show: Callable[[SurvivorCollector, DataCopy | None], None]
+    report: Tell
+    show: Callable[[ChosenSource, DataCopy | None], None]
     base: BackupInput | None = None
     consent: Consent = NO_CONSENT
-    collector: SurvivorCollector | None = None
+    request: SalvageRequest | None = None  # the last one
+    chosen: ChosenSource | None = None
     restore: Restore | None = None
     needs_copies: bool = False  # the copies of the members' data must outlast this command
-    decision: SourceDecision = field(default_factory=SourceDecision)
 
     @property
     def whole_consent(self) -> Consent:
@@ -119,9 +135,9 @@ class QuorumRecovery:
         """
         source = None
         if overtaken := self.overtaken_source(context.state):
-            source = await self.choose_source(context, overtaken)
+            source = await self.find_source(context, overtaken)
         elif not await self.continues(context):
-            source = await self.choose_source(context, None)
+            source = await self.find_source(context, None)
         elif self.member and self.restore is None:
             require_same_choice(context.state, (self.member,))
         self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
@@ -129,8 +145,8 @@ class QuorumRecovery:
         plan = await restore_plans.plan(context, self.restore, inputs)
         assert isinstance(plan.clearance, Clearance)
         plan = replace(plan, clearance=self.narrow_clearance(plan.clearance, self.restore))
-        if source is not None and self.collector is not None:
-            plan = replace(plan, loss=self.collector.loss)
+        if source is not None and self.chosen is not None:
+            plan = replace(plan, loss=self.chosen.loss)
             return unless_opened(plan, self.restore, context, is_allowed=self.options.without_auth)
         if self.restore.source.old_logs is None and members_with_former_data(inputs):
             # Old members have returned, perhaps with writes of their own.
@@ -147,7 +163,7 @@ class QuorumRecovery:
         covers_all = restore.source.old_logs is not None or self.options.accept_data_loss
         return replace(
             clearance,
-            loss=self.decision.loss,
+            loss=self.chosen.decision.loss if self.chosen else PlannedLoss(),
             consent=self.whole_consent,
             members=None if covers_all else restore.members,
             again=Command.recorded(restore.verb).option("--lost", *restore.lost),
@@ -177,7 +193,7 @@ class QuorumRecovery:
             return inputs.observed.membership.quorum.holds  # then only its last check is left
         return begun(context.state) is not None
 
-    async def choose_source(
+    async def find_source(
         self, context: ClusterContext, earlier: RestoreSource | None
     ) -> RestoreSource | None:
         """Copy and compare the survivors' data, and return the snapshot that loses least.
@@ -196,66 +212,74 @@ class QuorumRecovery:
             sides = await separate_histories(context, inputs, self.member)
             separate = separate_members(context, inputs, sides, self.member)
 
-        collector = await self.collect_survivors(context, inputs, logs, separate)
-        if earlier is not None:
-            collector.include(earlier)
-        named = collector.named
+        request = await self.request_for(context, inputs, logs, separate)
+        read = with_earlier_attempt(await salvage_copies(request), earlier)
+        named, serves = request.named, any(member.runs for member in request.members)
         wish = SourceWish(
             named,
             members_sharing_history(named, inputs, sides, logs) if named and separate else (),
             is_split=bool(separate),
             covers_logs=True,
             newer=dict(logs.ahead) if logs else (),
-            exports_v2=await counts_on_v2_export(context, collector),
+            exports_v2=await counts_on_v2_export(context, read, serves=serves),
         )
-        all_logs = collector.logs  # the decision drops those of the other histories
-        decision = choose(collector.candidates(), wish)
-        collector.loss = await loss_by_recovery(
-            context, inputs, collector, decision, self.options.lost
+        survey, way_to_use = (
+            await start_survey(context, inputs),
+            restore_command_for(self.options.lost),
         )
-        decision = with_kept_losses(decision, collector.loss)
-        if self.consent.shown is not None:
-            collector.loss = replace(collector.loss, asks_again=True)
-        survivor = self.agreed_source(collector, decision, wish, inputs, logs)
-        if survivor is None:
+        survey.reads_volumes = context.lock is not None and not read.members
+        chosen = await choose_source(read, wish, self.consent, survey, way_to_use)
+        if not self.is_agreed(chosen, inputs, logs):
             return None
 
+        copy, history = chosen.decision.chosen, chosen.decision.history
+        assert copy is not None
         old_id = logs.cluster_id if logs else context.identity.cluster_id
-        old_logs = collector.old_logs(old_id, survivor)
-        if separate and self.decision.history:
-            old_logs = self.with_given_up_logs(old_logs, all_logs)
-        accepted = self.decision.loss.sentences
-        return replace(survivor.salvaged.source, accepted_loss=accepted, old_logs=old_logs)
+        readable = tuple((name, log) for name, log in chosen.logs.items() if log.index)
+        end = LogEnd(copy.salvaged.term, copy.salvaged.index)
+        old_logs = OldLogs(old_id, copy.name, end, readable)
+        if separate and history:
+            old_logs = self.with_given_up_logs(old_logs, history, read.logs)
+        accepted = chosen.decision.loss.sentences
+        return replace(copy.salvaged.source, accepted_loss=accepted, old_logs=old_logs)
 
-    async def collect_survivors(
+    async def request_for(
         self,
         context: ClusterContext,
         inputs: PlanningInput,
         earlier: OldLogs | None,
         separate: Collection[str],
-    ) -> SurvivorCollector:
-        """Copy and salvage the data of the survivors, read the backups, and report the progress.
+    ) -> SalvageRequest:
+        """Say whose data and which backups are read.
 
         If no member has data, the refusal offers the copies that earlier repairs have kept.
         """
+        lost = restore_plans.with_left_out(still_lost(inputs, self.options, earlier), context)
         try:
-            collector = survivor_collector(context, inputs, self.options, earlier, separate)
+            survivors, old = survivors_of(inputs, self.options.verb, lost, earlier, separate)
         except Refused as refusal:
             if refusal.code != NO_MEMBER_HAS_DATA:
                 raise
-            loss = await loss_by_recovery(
-                context, inputs, None, SourceDecision(), self.options.lost
-            )
+            loss = await loss_without_data(context, inputs, self.options.lost)
             raise offering_kept_copies(refusal, loss) from None
-        self.collector = collector
-        collector.base = self.base
-        collector.named = self.named_member(earlier)
-        collector.find_stored = partial(
-            stored_copies, context, inputs.observed.reachable, waits=True
+        floor = restore_plans.recorded_floor(context, raises=not self.options.keep_revisions)
+        terms = SalvageTerms(context.state, floor, old)
+        driver = partial(driver_of, context.wanted, hosts=context.hosts)
+        members = []
+        for name in survivors.running:
+            snapshot, delays = partial(snapshot_of, context), delays_commits(context.wanted, name)
+            members.append(MemberSalvage(name, driver(name), terms, snapshot, True, delays))
+        members += (MemberSalvage(name, driver(name), terms) for name in survivors.stopped)
+        self.request = SalvageRequest(
+            members,
+            terms,
+            lambda _: stored_copies(context, inputs.observed.reachable, waits=True),
+            self.report,
+            self.base,
+            self.named_member(earlier),
+            {name: driver(name) for name in members_with_data(inputs, old.id) if name in lost},
         )
-        async for progress in collector.gather():
-            self.report(progress)
-        return collector
+        return self.request
 
     def named_member(self, earlier: OldLogs | None) -> str | None:
         """Return the member whose history the user has chosen, or None if there is no choice.
@@ -269,93 +293,89 @@ class QuorumRecovery:
             return earlier.history[0]
         return None
 
-    def with_given_up_logs(self, old_logs: OldLogs, all_logs: Mapping[str, LogEnd]) -> OldLogs:
+    def with_given_up_logs(
+        self, old_logs: OldLogs, history: tuple[str, ...], all_logs: Mapping[str, LogEnd]
+    ) -> OldLogs:
         """Add the kept history to the record, and how much of each other log may be lost.
 
         An option gives up all writes until the members stop; an answer only those that were shown.
         """
-        history = self.decision.history
         ends = dict.fromkeys(all_logs, UNTIL_STOP) if self.consent.shown is None else all_logs
         given_up = tuple((name, end) for name, end in ends.items() if name not in history)
         return replace(old_logs, history=history, given_up=given_up)
 
-    def agreed_source(
-        self,
-        collector: SurvivorCollector,
-        decision: SourceDecision,
-        wish: SourceWish,
-        inputs: PlanningInput,
-        earlier: OldLogs | None,
-    ) -> DataCopy | None:
-        """Show the decision, and return the survivor whose data is restored.
+    def is_agreed(
+        self, chosen: ChosenSource, inputs: PlanningInput, earlier: OldLogs | None
+    ) -> bool:
+        """Show the choice, and note it. Return False if the members only have to start.
 
         Raise an error if no data is usable, or the user has not chosen a history or accepted the
-        loss. Return None if the members only have to start.
+        loss.
         """
+        read, decision, options = chosen.read, chosen.decision, self.options
         topic = open_topic(decision.loss, self.whole_consent)
         try:
-            must_choose = decision.rivals and wish.member is None
-            if not must_choose and self.only_has_to_start(collector, inputs, earlier):
-                return None
-            require_data(collector, decision, self.options.lost)
+            must_choose = decision.rivals and chosen.wish.member is None
+            if not must_choose and self.only_has_to_start(read, inputs, earlier):
+                return False
+            require_data(chosen, options.lost)
             if topic is Topic.HISTORY:
-                choices = decision.rivals or collector.usable
-                raise choice_refusal(choices, self.options).with_loss(collector.loss)
+                choices = decision.rivals or read.members
+                raise choice_refusal(choices, options).with_loss(chosen.loss)
         except EtcdpilotError as error:
-            self.show(collector, None)
-            if "no_data" in error.facts and collector.loss:
-                raise offering_kept_copies(error, collector.loss) from None
+            self.show(chosen, None)
+            if "no_data" in error.facts:
+                raise offering_kept_copies(error, chosen.loss) from None
             raise
-        self.decision = decision
-        collector.keep_only(decision)
-        self.show(collector, decision.chosen)
+        saved_in = {copy.name: set_aside_path(read.terms.state, copy) for copy in decision.given_up}
+        self.chosen = replace(chosen, saved_in=saved_in)
+        self.show(self.chosen, decision.chosen)
         if topic is not None:
-            refusal = loss_refusal(collector, decision, wish, self.options)
-            raise refusal.with_loss(collector.loss)
-        require_named_backup(collector, decision, self.options)
-        return decision.chosen
+            raise loss_refusal(chosen, options).with_loss(chosen.loss)
+        if options.accept_data_loss and options.shown_loss is None:
+            chosen.require_named_backup(partial(way_to_restore, lost=options.lost))
+        return True
 
     def only_has_to_start(
-        self, collector: SurvivorCollector, inputs: PlanningInput, earlier: OldLogs | None
+        self, read: SalvagedCopies, inputs: PlanningInput, earlier: OldLogs | None
     ) -> bool:
         """Tell whether an interrupted recovery has left a majority that only needs to be started.
 
         If a majority can start with its data and no recovery is that far, raise Refused: none is
         needed.
         """
-        if rivals_among(collector.members, collector.logs):
+        if rivals_among(read.members, read.logs):
             return False  # an election would choose between their histories
         lost = still_lost(inputs, self.options, earlier)
-        empty = {name for name, each in collector.readings.items() if each.failure and not each.log}
-        refusal = majority_refusal(inputs, self.options.verb, lost, collector.damaged | empty)
-        if refusal is None or collector.old.id != inputs.recorded.cluster_id:
+        unable = read.damage.keys() | (read.failures.keys() - read.logs.keys())
+        refusal = majority_refusal(inputs, self.options.verb, lost, unable)
+        if refusal is None or read.terms.old.id != inputs.recorded.cluster_id:
             return False
-        interrupted = unfinished(collector.state)
+        interrupted = unfinished(read.terms.state)
         if interrupted is not None and interrupted.started and interrupted.verb in RECOVERIES:
             return True
-        if self.options.verb == RECOVER_DATA:
-            collector.require_copies()  # data that could not be copied is not known to be sound
+        if self.options.verb == RECOVER_DATA and read.copy_errors:
+            raise next(iter(read.copy_errors.values()))  # such data is not known to be sound
         raise refusal.error
 
     def record(self, context: LockedContext) -> None:
         """Note the recovery before its first step, and save the data of given-up histories."""
         assert self.restore is not None
         self.needs_copies = True
-        if self.collector is not None:
-            read = self.collector
-            old_data = sides_of_survivors(read.members, read.logs_left_out, read.old.id)
-            examined = [survivor.name for survivor in read.usable]
+        if self.chosen is not None:
+            read = self.chosen.read
+            old_data = sides_of_survivors(read.members, read.logs_left_out, read.terms.old.id)
+            examined = [survivor.name for survivor in read.members]
             logs = self.restore.source.old_logs
             used = logs.member if logs else ""
             note_given_up(context.state, old_data, context.clock.now(), examined, used)
-            keyring = Keyring.of(context.wanted, context.state)
-            self.collector.save_given_up(keyring, context.wanted.name)
+            save_given_up(self.chosen, context)
         note_planned(context.state, self.restore)
 
-    def discard_copies(self) -> None:
+    def discard(self) -> None:
         """Delete the copies of the members' data if the recovery was declined or called off."""
-        if self.collector is not None and not self.needs_copies:
-            self.collector.discard()
+        if self.request is not None and not self.needs_copies:
+            discard_copies(self.request)
 
 
 @contextmanager
@@ -370,7 +390,7 @@ def recovery_change(cluster: Cluster, recovery: QuorumRecovery) -> Iterator[Chan
     try:
         yield recovery.change
     finally:
-        recovery.discard_copies()
+        recovery.discard()
 
 
 async def recover_quorum(cluster: Cluster, recovery: QuorumRecovery, dialog: Dialog) -> None:
@@ -379,15 +399,17 @@ async def recover_quorum(cluster: Cluster, recovery: QuorumRecovery, dialog: Dia
         await execute(cluster, change, dialog)
 
 
-async def counts_on_v2_export(context: ClusterContext, collector: SurvivorCollector) -> bool:
+async def counts_on_v2_export(
+    context: ClusterContext, read: SalvagedCopies, *, serves: bool
+) -> bool:
     """Tell whether an export of the v2 keys takes the place of the consent to drop them.
 
     It does for `recover`, if there are such keys and a running member exports them now; `repair`
     always asks. The export is tried, because a member that has restarted without a quorum runs, but
     serves no client.
     """
-    has_keys = context.wanted.serves_v2 and collector.has_v2_keys
-    if context.repair_id or not (has_keys and collector.running):
+    has_keys = context.wanted.serves_v2 and read.has_v2_keys
+    if context.repair_id or not (has_keys and serves):
         return False
     return (await export_v2(context.connection, context.wanted, context.hosts)).copy is not None
 
@@ -454,44 +476,80 @@ def members_sharing_history(
     return raft_group(inputs, name)
 
 
-def survivor_collector(
-    context: ClusterContext,
+def survivors_of(
     inputs: PlanningInput,
-    options: RestoreOptions,
-    earlier: OldLogs | None = None,
-    separate: Collection[str] = (),
-) -> SurvivorCollector:
-    """Return a collector for the members whose data can be used. It has copied nothing yet.
+    verb: str,
+    lost: tuple[str, ...],
+    earlier: OldLogs | None,
+    separate: Collection[str],
+) -> tuple[Survivors, OldCluster]:
+    """Return the members whose data can be used, and the cluster of which it must be.
 
     Raise Refused if the cluster has a quorum, a host may come back, or no member has data.
     `earlier` has the logs of a recovery that begins again. `separate` names the members of separate
     clusters, whose data counts whatever its IDs are.
     """
-    lost = restore_plans.with_left_out(still_lost(inputs, options, earlier), context)
-    old = OldCluster(earlier.cluster_id if earlier else inputs.recorded.cluster_id)
     if separate:
-        old = OldCluster()
-        survivors = survivors_among(inputs, separate, lost)
-    elif old.id != inputs.recorded.cluster_id:
-        survivors = survivors_among(inputs, members_with_data(inputs, old.id), lost)
-    elif refusals := tuple(quorum_refusals(inputs, options.verb, lost)):
+        return survivors_among(inputs, separate, lost), OldCluster()
+    old_id = earlier.cluster_id if earlier else inputs.recorded.cluster_id
+    if old_id != inputs.recorded.cluster_id:
+        return survivors_among(inputs, members_with_data(inputs, old_id), lost), OldCluster(old_id)
+    if refusals := tuple(quorum_refusals(inputs, verb, lost)):
         raise refusals[0].error
-    else:
-        survivors = find_survivors(inputs, lost)
-        member_ids = frozenset(dict(inputs.recorded.member_ids).values())
-        old = OldCluster(old.id, member_ids, only_writer(inputs) or known_voters(inputs))
-    # The data of lost members that can be reached is not used, but their logs count.
-    left_out = tuple(name for name in members_with_data(inputs, old.id) if name in lost)
-    return SurvivorCollector(
-        survivors.running,
-        survivors.stopped,
-        partial(driver_of, context.wanted, hosts=context.hosts),
-        context.state,
-        restore_plans.recorded_floor(context, raises=not options.keep_revisions),
-        left_out,
-        old,
-        context,
-    )
+    member_ids = frozenset(dict(inputs.recorded.member_ids).values())
+    voters = only_writer(inputs) or known_voters(inputs)
+    return find_survivors(inputs, lost), OldCluster(old_id, member_ids, voters)
+
+
+def delays_commits(wanted: ClusterSpec, name: str) -> bool:
+    """Tell whether this member's options let its process have more writes than its files."""
+    members = (member for member in (*wanted.members, *wanted.former) if member.name == name)
+    return any(may_delay_commits(dict(member.options)) for member in members)
+
+
+async def snapshot_of(context: ClusterContext, name: str) -> Path:
+    """Download a snapshot from a running member, and return its path."""
+    # It is plain. So where backups are encrypted, it must not outlast the recovery.
+    encrypts = Keyring.of(context.wanted, context.state).settings.encrypt_to
+    folder = recovery_folder(context.state) / ".snapshots" if encrypts else context.state.backups
+    store = DirectoryStore(folder)
+    saved = await save_to_store(context.connection, name, context.wanted.name, store, context.clock)
+    return folder / saved.manifest.snapshot_name
+
+
+def with_earlier_attempt(read: SalvagedCopies, earlier: RestoreSource | None) -> SalvagedCopies:
+    """Add what an earlier attempt of this recovery has found.
+
+    The logs that were ahead count even if they cannot be read any more, and the earlier data
+    remains a choice if its member has none now.
+    """
+    if earlier is None or earlier.old_logs is None:
+        return read
+    logs, name = earlier.old_logs, earlier.old_logs.member
+    ahead = {x: log for x, log in logs.ahead if x in read.logs and log.goes_beyond(read.logs[x])}
+    read = replace(read, logs={**read.logs, **ahead})
+    if name in (*read.logs, *read.stores.copies) or not Path(earlier.path).exists():
+        return read
+    copy = DataCopy(name, "", snapshot=Salvaged(earlier, logs.used.term, logs.used.index))
+    voters = {**read.voters, name: read.terms.old.voters}
+    return replace(read, members=read.members.only((*read.members, copy)), voters=voters)
+
+
+def set_aside_path(state: StateFolder, copy: DataCopy) -> Path:
+    """Return where the snapshot of a history that is given up is saved."""
+    file = f"{copy.name}-{copy.salvaged.source.sha256[:8]}.db".replace(" ", "-")
+    return state.root / "set-aside" / file
+
+
+def save_given_up(chosen: ChosenSource, context: ClusterContext) -> None:
+    """Save the snapshots of the histories that are given up, encrypted like the backups."""
+    keyring = Keyring.of(context.wanted, context.state)
+    for copy in chosen.decision.given_up:
+        plain, path = Path(copy.salvaged.source.path), chosen.saved_in[copy.name]
+        if not path.exists():
+            keep_snapshot(
+                plain, path, keyring.sealing(), context.wanted.name, plain_name(copy.name)
+            )
 
 
 def still_lost(

@@ -11,31 +11,30 @@ from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.copies import DataCopy, as_shown
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural
-from etcdpilot.planning.repair.source import SourceDecision, SourceWish
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import unfinished
-from etcdpilot.workflows.backup.losses import require_named_source, way_to_restore
+from etcdpilot.workflows.backup.losses import way_to_restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
+from etcdpilot.workflows.backup.source_choice import ChosenSource
+from etcdpilot.workflows.backup.survivors import SalvagedCopies
 
 
-def require_data(
-    collector: SurvivorCollector, decision: SourceDecision, lost: tuple[str, ...]
-) -> None:
+def require_data(chosen: ChosenSource, lost: tuple[str, ...]) -> None:
     """Raise ClusterFailed without usable data, and SpecError if the named member has none.
 
     A chosen backup counts as usable data if a member has a log. `lost` is for the advised
     `restore`.
     """
-    survivors, named = collector.usable, collector.named
-    if not (survivors or (decision.chosen and collector.logs)):
+    read, named = chosen.read, chosen.wish.member
+    survivors = read.members
+    if not (survivors or (chosen.decision.chosen and read.logs)):
         restore = Command("restore latest").option("--lost", *lost)
         raise ClusterFailed(
             "None of the survivors' data can be used.",
-            why="\n".join(collector.failures),
-            remedy=Remedy(copy_failure_advice(collector), "Restore the newest backup:", restore),
-        ).with_facts(no_data=not collector.logs)
+            why="\n".join(read.failure_lines),
+            remedy=Remedy(copy_failure_advice(read), "Restore the newest backup:", restore),
+        ).with_facts(no_data=not read.logs)
     if named is not None and all(survivor.name != named for survivor in survivors):
         raise SpecError(
             f"No data could be read from {named}.",
@@ -43,14 +42,10 @@ def require_data(
         )
 
 
-def loss_refusal(
-    collector: SurvivorCollector,
-    decision: SourceDecision,
-    wish: SourceWish,
-    options: RestoreOptions,
-) -> Refused:
+def loss_refusal(chosen: ChosenSource, options: RestoreOptions) -> Refused:
     """Return the refusal that names the lost writes, and how to avoid or accept their loss."""
-    remedy = advice_against_loss(collector, decision, wish, options)
+    decision, wish = chosen.decision, chosen.wish
+    remedy = advice_against_loss(chosen, options)
     recovery = replace(recovery_command(options, wish.member), again=True)
     what = "The recovery would lose writes that may have been acknowledged."
     consent = "To recover without these writes, which then remain only in the renamed data:"
@@ -69,55 +64,36 @@ def loss_refusal(
     return refusal
 
 
-def require_named_backup(
-    collector: SurvivorCollector, decision: SourceDecision, options: RestoreOptions
-) -> None:
-    """Raise Refused if only --accept-data-loss would prefer a backup to a newer kept copy."""
-    chosen = decision.chosen
-    is_by_option = options.accept_data_loss and options.shown_loss is None
-    if is_by_option and collector.loss and chosen and not chosen.kind.has_log:
-        is_named = collector.base is not None and collector.base.name == chosen.name
-        if not is_named:
-            to_backup = way_to_restore(chosen.name, options.lost)
-            require_named_source(collector.loss, to_backup)
-
-
-def advice_against_loss(
-    collector: SurvivorCollector,
-    decision: SourceDecision,
-    wish: SourceWish,
-    options: RestoreOptions,
-) -> Remedy:
+def advice_against_loss(chosen: ChosenSource, options: RestoreOptions) -> Remedy:
     """Say how a recovery could lose less: with newer data, or with data that was not read.
 
     It advises to drop `--member`, or to drop `--lost` for members whose logs go further. If neither
     helps, it names the members' files and the backups that could not be read.
     """
+    read, decision, wish = chosen.read, chosen.decision, chosen.wish
     source = decision.chosen
     assert source is not None
     if wish.member and (wish.newer or decision.lacks_stored):
         return Remedy("To use the newest data instead:", recovery_command(options, None))
-    ahead = [
-        name for name, log in collector.logs_left_out.items() if log.goes_beyond(source.salvaged)
-    ]
+    ahead = [name for name, log in read.logs_left_out.items() if log.goes_beyond(source.salvaged)]
     if ahead and not wish.member:
         others = tuple(name for name in options.lost if name not in ahead)
         return Remedy(
             f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
             recovery_command(replace(options, lost=others), None),
         )
-    hint, readings = "", collector.readings.values()
-    if any(each.failure and not each.damage for each in readings):
+    hint = ""
+    if read.failures.keys() - read.damage.keys():
         hint = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
-    elif any(each.copy_error for each in readings):
+    elif read.copy_errors:
         hint = "Nothing is lost if its files can be copied. Fix this, and run this again:"
-    remedy = Remedy(hint, copy_failure_advice(collector))
-    if collector.stored.unexamined:
-        unread = (f"  {name}: {why}" for name, why in collector.stored.unexamined.items())
+    remedy = Remedy(hint, copy_failure_advice(read))
+    if read.stores.unexamined:
+        unread = (f"  {name}: {why}" for name, why in read.stores.unexamined.items())
         remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
-        remedy = Remedy(remedy, *dict.fromkeys(collector.stored.remedies))
+        remedy = Remedy(remedy, *dict.fromkeys(read.stores.remedies))
     for doubt in decision.doubts:
-        if doubt.kind is LossKind.CONFLICT and doubt.copy in collector.stored.copies:
+        if doubt.kind is LossKind.CONFLICT and doubt.copy in read.stores.copies:
             restoring = way_to_restore(doubt.copy, options.lost)
             remedy = Remedy(remedy, f"To go on with only the data in {doubt.copy}:", restoring)
     return remedy
@@ -170,16 +146,14 @@ def choice_refusal(choices: Collection[DataCopy], options: RestoreOptions) -> Re
     return refusal.error.with_facts(copies=copies)
 
 
-def copy_failure_advice(collector: SurvivorCollector) -> Remedy:
+def copy_failure_advice(read: SalvagedCopies) -> Remedy:
     """Return the advice for members whose files could not be copied, each text once.
 
     It begins with the causes of those that still gave a snapshot. The others are shown elsewhere.
     """
     causes, advice = [], {}
-    for name, reading in collector.readings.items():
-        if (error := reading.copy_error) is None:
-            continue
-        if not reading.failure:
+    for name, error in read.copy_errors.items():
+        if name not in read.failures:
             causes.append(f"{name}: {error.what} {error.why}")
         advice[str(error.advice)] = error.advice  # the same advice is given once
     return Remedy(*causes, *advice.values())

@@ -1,45 +1,33 @@
-"""Collects snapshots from the surviving members of a cluster without a quorum.
-
-The data of each member is copied and salvaged: its WAL is applied, and damage is repaired where
-that is possible. If every result lacks something, the WAL of a damaged member is also applied to
-the result of another one, and to a backup. The backup with the highest revision is always compared
-with the members: it may go further than all of them, or have another history. In the end,
-`cross_check.py` compares all these copies in every record.
+"""Makes and compares the snapshots from which a cluster can be built again, on every platform.
 
 Members that run are not stopped. They could also give a snapshot, but that lacks the last
 acknowledged writes: without a majority, a member does not learn that they are committed. It is only
-used if the copy is not complete.
+used if the copy of their files is not complete.
 """
 
 from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import nullcontext, suppress
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack, nullcontext, suppress
 from copy import replace
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import BACKUP_NAME, manifest_path
-from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, require_sqlite
-from etcdpilot.backups.sealed_copies import keep_snapshot
-from etcdpilot.libs.durable_files import rename_durably
+from etcdpilot.drivers.data_place import DataPlace
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.samples import (
-    newest_writes,
-)
+from etcdpilot.libs.snapshot.samples import newest_writes
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_progress
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, VolumeIsEmpty
-from etcdpilot.model.etcd.commits import may_delay_commits
-from etcdpilot.model.losses import LossReport
-from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.copies import (
     Content,
     Copies,
-    CopyKey,
     CopyKind,
     DataCopy,
     Relations,
@@ -49,20 +37,16 @@ from etcdpilot.model.reports.copies import (
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.reports.survivors import loses_least, losses, may_be_base
-from etcdpilot.model.state.old_logs import LogEnd, OldLogs
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.reports.survivors import losses, may_be_base
+from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import restore_source
-from etcdpilot.observing.starts.data_copies import (
-    end_of_log,
-    entries_of_copy,
-)
-from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision
+from etcdpilot.observing.starts.data_copies import end_of_log
+from etcdpilot.planning.repair.source import SourceCandidates
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, last_restore, recovery_folder
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.backup.cross_check import CrossCheck
-from etcdpilot.workflows.backup.member_salvage import TERMS, MemberSalvage
+from etcdpilot.workflows.backup.member_salvage import TERMS, MemberSalvage, SalvageTerms, Tell
 from etcdpilot.workflows.backup.survivor_evidence import compare_writes
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.stored_copies import add_file
@@ -70,446 +54,317 @@ from etcdpilot.workflows.context.stored_copies import add_file
 MOST_OPENED = 4  # stored copies, if the first ones do not help
 
 
-@dataclass
-class SurvivorCollector(MemberSalvage):
-    """Turns the data of the `running` and `stopped` members into snapshots, and compares them.
+@dataclass(frozen=True)
+class SalvageRequest:
+    """Names the members whose data is read, and the way to their backups."""
 
-    `gather` does the work. The snapshots are then in `usable`, and all else that is known of each
-    member is in `readings`.
-
-    The data of the members in `left_out` must not be used; their logs are in `logs_left_out`. The
-    backup `base` is tried before the `stored` copies. `named` is the member that the user has
-    chosen.
-    """
-
-    base: BackupInput | None = None
-    named: str | None = None
-    find_stored: Callable[[], Awaitable[Inventory]] | None = None
-    stored: Inventory = field(default_factory=Inventory)
-    backups: list[DataCopy] = field(default_factory=list)  # the stored copies that were read
-    usable: list[DataCopy] = field(default_factory=list)  # the best snapshot of each member
-    only_compared: list[DataCopy] = field(default_factory=list)  # stored copies that are no source
-    relations: dict[CopyKey, Relations] = field(default_factory=dict)
-    conflicts: list[RecordConflict] = field(default_factory=list)
-    logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
-    given_up: dict[Path, DataCopy] = field(default_factory=dict)  # by where each will be saved
-    loss: LossReport | None = None  # of the decision that is shown
+    members: Sequence[MemberSalvage]
+    terms: SalvageTerms
+    find_stored: Callable[[set[str]], Awaitable[Inventory]]  # by the cluster IDs in their files
+    tell: Tell
+    base: BackupInput | None = None  # the user's backup, which is tried before the stored ones
+    named: str | None = None  # the member that the user has chosen
+    left_out: Mapping[str, DataPlace] = field(default_factory=dict)  # only their logs count
 
     @property
-    def members(self) -> Copies:
-        return Copies(tuple(self.usable), self.relations)
+    def usable(self) -> Copies:
+        """Return the best snapshot so far of each member that has given one."""
+        return Copies(tuple(member.best for member in self.members if member.best))
 
     @property
     def logs(self) -> dict[str, LogEnd]:
-        """Return how far the log of each member with data goes, also if that cannot be used."""
-        return {name: each.log for name, each in self.readings.items() if each.log}
+        return {member.name: member.log for member in self.members if member.log}
 
-    @property
-    def incomplete(self) -> list[str]:
-        """Name the members whose WAL may give more if it is applied to another snapshot."""
-        return [name for name, each in self.readings.items() if each.is_incomplete]
+    def has_gaps(self, backups: Sequence[DataCopy]) -> bool:
+        """Tell whether the best snapshot lacks writes, or none exists, and a WAL may add some."""
+        best = best_source(self.usable, backups)
+        is_lacking = best is None or any(losses(best, self.logs, self.terms.old.voters))
+        return is_lacking and any(member.is_incomplete for member in self.members)
 
-    @property
-    def reports(self) -> list[DataReport]:
-        """Return what the files of the members show, as far as they were read."""
-        return [each.report for each in self.readings.values() if each.report]
+
+class SalvagedCopies(SourceCandidates, frozen=True, kw_only=True):
+    """Holds the candidates for a source, and what else was read, for messages and checks."""
+
+    terms: SalvageTerms
+    stores: Inventory
+    base: BackupInput | None = None
+    only_compared: Sequence[DataCopy] = ()  # stored copies that were read, but are no source
+    reports: Sequence[DataReport] = ()  # of the members' files
+    damage: Mapping[str, tuple[str, ...]] = {}  # why these members cannot start with their data
+    failures: Mapping[str, str] = {}  # why these gave no snapshot
+    copy_errors: Mapping[str, HostFailed] = {}  # also of those whose process gave a snapshot
 
     @property
     def has_v2_keys(self) -> bool:
         """Tell whether the data of any member has keys of the v2 API."""
-        return any(each.v2_keys for each in self.readings.values())
+        return any(self.v2_keys.values())
 
     @property
-    def failures(self) -> list[str]:
-        """Return a line for each member that gave no snapshot, with the reason."""
-        return [f"{name}: {each.failure}" for name, each in self.readings.items() if each.failure]
+    def failure_lines(self) -> list[str]:
+        return [f"{name}: {why}" for name, why in self.failures.items()]
 
-    async def gather(self) -> AsyncIterator[str]:
-        """Copy and salvage each member's data, fill its gaps, read backups, and compare them all.
+    def member_list(self, name: str) -> tuple[StoredMember, ...]:
+        """Return the member list stored in this member's data, or none if it was not read."""
+        return next((each.salvaged.members for each in self.members if each.name == name), ())
 
-        This yields lines of progress. At the end, it reads the logs of the members that are left
-        out.
-        """
-        require_sqlite()
-        async with self.fetching():
-            for name in self.readings:
-                async for activity in self.examine(name):
-                    yield activity
-            async for activity in self.fill_gaps():
-                yield activity
-            async for activity in self.read_stored():
-                yield activity
-            await asyncio.to_thread(self.compare_logs)
-            async for activity in self.cross_check():
-                yield activity
-            await asyncio.to_thread(self.compare_keys)
-        for name in self.left_out:
-            yield f"reading the log of {name}, which is left out"
-            try:
-                self.logs_left_out[name] = await end_of_log(
-                    self.driver(name), recovery_folder(self.state) / name
-                )
-            except EtcdpilotError as error:
-                yield f"the log of {name} cannot be read: {error.what}"
 
-    async def examine(self, name: str) -> AsyncIterator[str]:
-        """Make a snapshot of one member from a copy of its files, or note why that fails.
+async def salvage_copies(request: SalvageRequest) -> SalvagedCopies:
+    """Salvage the data of each member, fill its gaps, read backups, and compare them all.
 
-        A running member is also asked for a snapshot if the copy may lack writes. This yields lines
-        of progress.
-        """
-        yield f"copying the data of {name} and applying its log to the copy"
-        reading = self.readings[name]
-        reading.log, is_complete = LogEnd(), False
+    The backup with the highest revision is always read: it may go further than all members, or have
+    another history.
+    """
+    require_sqlite()
+    members = request.members
+    async with AsyncExitStack() as folders:
+        # All are fetched at once, but salvaged one after the other, which limits the memory.
+        tasks = [task for member in members for task in member.begin(folders)]
         try:
-            survivor = await self.from_copy(name)
-            self.usable.append(survivor)
-            is_complete = not any(losses(survivor, {name: reading.log}))
-        except VolumeIsEmpty as error:  # like a host without data, it has no writes to lose
-            reading.log, reading.failure = None, error.what
+            for member in members:
+                await member.read(request.tell)
+            await fill_gaps(request)
+            stores = await list_stored(request)
+            backups = await read_stored(request, stores)
+            await asyncio.to_thread(look_up_anchors, request)
+            only_compared = await read_further_evidence(request, stores, backups)
+            conflicts = await cross_check(request, (*backups, *only_compared))
+            compared = await asyncio.to_thread(compare_keys, request.usable, backups, conflicts)
+        finally:
+            await cancel_all(*tasks)
+    return SalvagedCopies(
+        compared,
+        request.logs,
+        backups,
+        stores.ranked(),
+        await logs_left_out(request),
+        {"": request.terms.old.voters} | {member.name: voters_of(member) for member in members},
+        {member.name: member.v2_keys for member in members if member.v2_keys is not None},
+        conflicts=conflicts,
+        unread=unread_copies(stores),
+        terms=request.terms,
+        stores=stores,
+        base=request.base,
+        only_compared=only_compared,
+        reports=[member.report for member in members if member.report],
+        damage={member.name: member.damage for member in members if member.damage},
+        failures={member.name: member.failure for member in members if member.failure},
+        copy_errors={member.name: member.copy_error for member in members if member.copy_error},
+    )
+
+
+async def fill_gaps(request: SalvageRequest) -> None:
+    """Apply the WAL of each member with incomplete data to the others' snapshots it continues."""
+    for other in sorted(request.usable, key=lambda each: -each.salvaged.index):
+        continuing = []
+        for member in request.members:
+            if member.name != other.name and member.log and may_be_base(other.salvaged, member.log):
+                continuing.append(member)
+        await try_base(request, as_base(other, f"the data of {other.name}"), continuing, ())
+
+
+async def try_base(
+    request: SalvageRequest,
+    base: BackupInput,
+    members: Iterable[MemberSalvage],
+    backups: Sequence[DataCopy],
+) -> None:
+    """Apply each incomplete member's WAL to `base`, the longest first, until no gap is left."""
+    logs, incomplete = request.logs, [member for member in members if member.is_incomplete]
+    for member in sorted(incomplete, key=lambda x: (-logs[x.name].term, -logs[x.name].index)):
+        if not request.has_gaps(backups):
+            return
+        request.tell(f"applying the log of {member.name} to {base.name}")
+        try:
+            await member.apply_log_to(base)
         except EtcdpilotError as error:
-            reading.failure = f"{error.what} {error.why}".strip()
-            if isinstance(error, HostFailed):
-                reading.copy_error = error
-            yield f"the copied data of {name} cannot be used: {error.what}"
-        if is_complete and reading.folder:
-            reading.is_incomplete = False
-            databases = reading.folder / "member/snap"
-            await asyncio.to_thread(shutil.rmtree, databases, ignore_errors=True)
-        is_running = name in self.running and reading.log is not None
-        if is_running and (not is_complete or self.may_have_unsaved_writes(name)):
-            yield f"taking a snapshot of {name}, which is running"
-            try:
-                self.keep_if_better(await self.from_snapshot(name))
-            except EtcdpilotError as error:
-                yield f"no snapshot from {name}: {error.what}"
+            request.tell(f"{base.name} does not help: {error.why or error.what}")
 
-    def may_have_unsaved_writes(self, name: str) -> bool:
-        """Tell whether a member's process may have more writes than its files, which look complete.
 
-        That is so if its options delay commits. A rebuild in place has no `context`, and reads the
-        files again after a clean stop.
-        """
-        if self.context is None:
-            return False
-        members = (*self.context.wanted.members, *self.context.wanted.former)
-        options = (dict(member.options) for member in members if member.name == name)
-        return any(map(may_delay_commits, options))
+async def list_stored(request: SalvageRequest) -> Inventory:
+    """List the stored copies and the user's backup, to which the WALs are applied first."""
+    request.tell("looking for backups")
+    ids = {member.report.cluster_id for member in request.members if member.report} - {""}
+    with store_patience(waits=not request.usable or request.has_gaps(())):
+        stores = await request.find_stored(ids)
+    if base := request.base:
+        await add_file(stores, base.name, lambda: nullcontext(base))
+        await try_base(request, base, request.members, ())
+    return stores
 
-    def keep_if_better(self, new: DataCopy) -> bool:
-        """Replace a member's snapshot by `new` if that loses less, and tell whether it did."""
-        earlier = [survivor for survivor in self.usable if survivor.name == new.name]
-        if loses_least((*earlier, new)) is not new:
-            return False
-        others = [survivor for survivor in self.usable if survivor.name != new.name]
-        self.usable = [*others, new]
-        self.readings[new.name].failure = ""
-        return True
 
-    @property
-    def has_gaps(self) -> bool:
-        """Tell whether the best snapshot lacks writes, or none exists, and a WAL may add some."""
-        best = best_source(self.members, self.backups)
-        is_lacking = best is None or any(losses(best, self.logs, self.old.voters))
-        return is_lacking and bool(self.incomplete)
+async def read_stored(request: SalvageRequest, stores: Inventory) -> list[DataCopy]:
+    """Read this cluster's backups, until one fits the best member's history and no gap is left.
 
-    async def fill_gaps(self) -> AsyncIterator[str]:
-        """Apply the WAL of each member with incomplete data to the others' snapshots it continues.
+    The WALs of members with incomplete data are applied to them.
+    """
+    usable = request.usable
+    member = best_source(usable.only(x for x in usable if x.name == request.named) or usable)
+    ranked = stores.ranked(member.cluster_id if member else request.terms.old.id)
+    complete_to = member.salvaged.revision if member and not request.has_gaps(()) else 0
+    # Any backup may help. Other copies must go beyond the revision that a member has.
+    useful = (x for x in ranked if x.kind is CopyKind.BACKUP or (x.revision or 0) > complete_to)
+    backups: list[DataCopy] = []
+    for copy in [each for each in useful if each.name in stores.openers][:MOST_OPENED]:
+        request.tell(f"reading {copy.name}")
+        with stores.examining(copy.name):
+            backup = await open_stored(request.terms, stores, copy, member)
+            fits = member is None or compare_writes(backup, member) is not Relation.DIFFERS
+            if copy.kind is CopyKind.BACKUP:
+                await try_base(request, as_base(backup, copy.name), request.members, backups)
+            backups.append(backup)
+            if (fits or backup.salvaged.revision <= complete_to) and not request.has_gaps(backups):
+                break
+    return backups
 
-        This ends once no gap is left, and yields lines of progress.
-        """
-        for other in sorted(self.usable, key=lambda each: -each.salvaged.index):
-            base = as_base(other, f"the data of {other.name}")
-            names = []
-            for name in self.incomplete:
-                if name != other.name and may_be_base(other.salvaged, self.logs[name]):
-                    names.append(name)
-            async for activity in self.try_base(base, names):
-                yield activity
 
-    async def read_stored(self) -> AsyncIterator[str]:
-        """Read this cluster's backups, until one fits the best member's history and no gap is left.
+async def open_stored(
+    terms: SalvageTerms, stores: Inventory, copy: DataCopy, member: DataCopy | None
+) -> DataCopy:
+    """Fetch, verify and keep a stored copy, and return it with that snapshot.
 
-        The WALs of members with incomplete data are applied to them. This yields lines of progress.
-        """
-        if self.find_stored is not None:
-            yield "looking for backups"
-            with store_patience(waits=not self.usable or self.has_gaps):
-                self.stored = await self.find_stored()
-        base = self.base
-        if base is not None:
-            await add_file(self.stored, base.name, lambda: nullcontext(base))
-            async for activity in self.try_base(base, self.incomplete):
-                yield activity
-        named = [survivor for survivor in self.usable if survivor.name == self.named]
-        member = best_source(self.members.only(named or self.usable))
-        ranked = self.stored.ranked(member.cluster_id if member else self.old.id)
-        complete_to = member.salvaged.revision if member and not self.has_gaps else 0
-        for copy in self.worth_opening(ranked, complete_to):
-            yield f"reading {copy.name}"
-            with self.stored.examining(copy.name):
-                backup = await self.open_stored(copy, member)
-                fits = member is None or compare_writes(backup, member) is not Relation.DIFFERS
-                if copy.kind is CopyKind.BACKUP:
-                    async for activity in self.try_base(
-                        as_base(backup, copy.name), self.incomplete
-                    ):
-                        yield activity
-                self.backups.append(backup)
-                if (fits or backup.salvaged.revision <= complete_to) and not self.has_gaps:
-                    return
+    Recorded changes have no raft position, so theirs is derived from that of `member`.
+    """
+    async with stores.openers[copy.name]() as file:
+        of_file = replace(TERMS, manifest=file.manifest, without_checksum=not file.manifest)
+        of_file = replace(of_file, unchecked=file.unchecked)
+        source = await restore_source.verify_source(file.path, copy.name, of_file, terms.floor)
+        recovery_folder(terms.state)
+        name = f"{RECOVERY}/{source.sha256}.stored"
+        path = await asyncio.to_thread(keep_fetched, terms.state, file.path, name)
+    with BoltFile.open(path) as database:
+        progress, writes = read_progress(database), newest_writes(database)
+    term, index = progress.term, progress.consistent_index
+    if copy.kind is CopyKind.RECORDING and member:  # each revision has taken an entry
+        own = member.salvaged
+        term, index = own.term, own.index + source.revision - own.revision
+    data = Salvaged(replace(source, path=str(path)), term, index, " ".join(file.notes))
+    is_checked = source.has_checksum and not source.unchecked
+    data = replace(data, writes=writes, are_values_checked=is_checked)
+    return replace(copy.with_content(revision=source.revision), snapshot=data)
 
-    def worth_opening(self, ranked: Iterable[DataCopy], complete_to: int) -> list[DataCopy]:
-        """Return the first `MOST_OPENED` stored copies that can be opened and may help.
 
-        Any backup may. Other copies must go beyond `complete_to`, the revision that a member has.
-        """
-        useful = []
-        for copy in ranked:
-            may_help = copy.kind is CopyKind.BACKUP or (copy.revision or 0) > complete_to
-            if may_help and copy.name in self.stored.openers:
-                useful.append(copy)
-        return useful[:MOST_OPENED]
+def look_up_anchors(request: SalvageRequest) -> None:
+    """Look up each member's last committed entries in the others' WALs, which shows a fork."""
+    anchors = {index for copy in request.usable for index in copy.log.anchors}
+    for member in request.members:
+        member.look_up(anchors)
 
-    async def open_stored(self, copy: DataCopy, member: DataCopy | None) -> DataCopy:
-        """Fetch, verify and keep a stored copy, and return it as a survivor.
 
-        Recorded changes have no raft position, so theirs is derived from that of `member`.
-        """
-        async with self.stored.openers[copy.name]() as file:
-            terms = replace(TERMS, manifest=file.manifest, without_checksum=not file.manifest)
-            terms = replace(terms, unchecked=file.unchecked)
-            source = await restore_source.verify_source(file.path, copy.name, terms, self.floor)
-            recovery_folder(self.state)
-            name = f"{RECOVERY}/{source.sha256}.stored"
-            path = await asyncio.to_thread(keep_fetched, self.state, file.path, name)
-        with BoltFile.open(path) as database:
-            progress, writes = read_progress(database), newest_writes(database)
-        term, index = progress.term, progress.consistent_index
-        if copy.kind is CopyKind.RECORDING and member:  # each revision has taken an entry
-            term, index = (
-                member.salvaged.term,
-                member.salvaged.index + source.revision - member.salvaged.revision,
-            )
-        data = Salvaged(replace(source, path=str(path)), term, index, " ".join(file.notes))
-        is_checked = source.has_checksum and not source.unchecked
-        data = replace(data, writes=writes, are_values_checked=is_checked)
-        return replace(copy.with_content(revision=source.revision), snapshot=data)
+async def read_further_evidence(
+    request: SalvageRequest, stores: Inventory, backups: Sequence[DataCopy]
+) -> list[DataCopy]:
+    """Read the stored copies that were not read as a source, but can show damaged values.
 
-    async def try_base(self, base: BackupInput, names: Iterable[str]) -> AsyncIterator[str]:
-        """Apply the WAL of each named member to the snapshot `base`, until no gap is left.
+    These are the user's file and, without a later backup, the one that the cluster was restored
+    from: a restore keeps the revision of each key.
+    """
+    base = request.base
+    is_unchecked = not all(copy.salvaged.are_values_checked for copy in request.usable)
+    names = {base.name} if base and (is_unchecked or base.unchecked) else set()
+    if is_unchecked and not backups and (restore := last_restore(request.terms.state)):
+        names.add(restore.source.name)
+    names -= {backup.name for backup in backups}
+    copies = []
+    for name in sorted(names & stores.openers.keys()):
+        request.tell(f"reading {name}")
+        with stores.examining(name):
+            copies.append(await open_stored(request.terms, stores, stores.copies[name], None))
+    return copies
 
-        The longest log comes first, and a result is kept if it loses less. This yields lines of
-        progress.
-        """
-        for name in sorted(names, key=lambda name: (-self.logs[name].term, -self.logs[name].index)):
-            if not self.has_gaps:
-                return
-            yield f"applying the log of {name} to {base.name}"
-            folder = self.readings[name].folder
-            assert folder is not None
-            trial = folder.with_name("trial.db")
-            try:
-                _, survivor = await self.salvaged(name, trial, base)
-            except EtcdpilotError as error:
-                yield f"{base.name} does not help: {error.why or error.what}"
-                continue
-            place = self.snapshot_path(name)
-            if self.keep_if_better(
-                survivor.with_snapshot(source=replace(survivor.salvaged.source, path=str(place)))
-            ):
-                rename_durably(trial, place)
 
-    def compare_logs(self) -> None:
-        """Look up the last committed entries of each member in the WALs of the others.
+async def cross_check(request: SalvageRequest, stored: Sequence[DataCopy]) -> list[RecordConflict]:
+    """Compare all copies in every record, and correct the members' damaged ones."""
+    usable, terms = {copy.name: copy for copy in request.usable}, request.terms
+    if usable and len(usable) + len(stored) > 1:
+        request.tell("comparing the copies in all records")
+    wals = {member.name: member.wal for member in request.members}
+    check = CrossCheck(usable, stored, wals, recovery_folder(terms.state), terms.verified)
+    if restore := last_restore(terms.state):
+        check.origin = restore.source.sha256
+    try:
+        await asyncio.to_thread(check.run)
+    except OSError as error:
+        what = "The copies of the data cannot be compared."
+        raise HostFailed("this machine", what, why=f"{error.strerror}.") from error
+    for member in request.members:
+        member.best = check.members.get(member.name)
+        for conflict in check.conflicts:
+            if conflict.is_corrected and conflict.member == member.name:
+                member.note_damage((f"it has other records than {conflict.other}",))
+    return check.conflicts
 
-        The results become part of each survivor's evidence, and show whether they share a history.
-        """
-        anchors: set[int] = set()
-        for survivor in self.usable:
-            anchors.update(survivor.log.anchors)
-        for position, survivor in enumerate(self.usable):
-            copy, reading = survivor, self.readings[survivor.name]
-            missing = anchors - copy.log.marks.keys()
-            if not (reading.folder and reading.report and missing):
-                continue
-            try:
-                older = entries_of_copy(reading.folder, copy.member_id, missing)
-            except OSError:  # as without that file, the keys decide
-                continue
-            log = replace(copy.log, marks={**older.marks, **copy.log.marks})
-            self.usable[position] = replace(survivor, log=log)
 
-    async def cross_check(self) -> AsyncIterator[str]:
-        """Compare all copies in every record, and correct the members' damaged ones.
+def compare_keys(
+    members: Copies, backups: Sequence[DataCopy], conflicts: Iterable[RecordConflict]
+) -> Copies:
+    """Return the members with relations that say which snapshots have the newest writes of each.
 
-        This yields lines of progress.
-        """
-        for copy in self.further_evidence():
-            yield f"reading {copy.name}"
-            with self.stored.examining(copy.name):
-                self.only_compared.append(await self.open_stored(copy, None))
-        stored = (*self.backups, *self.only_compared)
-        if self.usable and len(self.usable) + len(stored) > 1:
-            yield "comparing the copies in all records"
-        members = {survivor.name: survivor for survivor in self.usable}
-        wals = {name: reading.wal for name, reading in self.readings.items()}
-        check = CrossCheck(members, stored, wals, recovery_folder(self.state), self.verified)
-        if restore := last_restore(self.state):
-            check.origin = restore.source.sha256
+    Two exact members whose records contradict each other count as separate histories, so that a
+    person chooses between them.
+    """
+    everyone, relations = (*members, *backups), {}
+    exact = {member.name for member in members if member.salvaged.is_exact}
+    unsettled = ({each.member, each.other} for each in conflicts if not each.is_corrected)
+    contradicting = [names for names in unsettled if names <= exact]
+    for own in everyone:
+        samples = {}
+        for other in everyone:
+            if {own.name, other.name} in contradicting:
+                samples[other.name] = Relation.DIFFERS
+            elif other is not own:
+                samples[other.name] = compare_writes(other, own)
+        relations[own.key] = Relations(samples)
+    return replace(members, relations=relations)
+
+
+async def logs_left_out(request: SalvageRequest) -> dict[str, LogEnd]:
+    """Read how far the logs of the members go whose data must not be used."""
+    logs = {}
+    for name, place in request.left_out.items():
+        request.tell(f"reading the log of {name}, which is left out")
         try:
-            await asyncio.to_thread(check.run)
-        except OSError as error:
-            what = "The copies of the data cannot be compared."
-            raise HostFailed("this machine", what, why=f"{error.strerror}.") from error
-        self.usable, self.conflicts = list(check.members.values()), check.conflicts
-        for conflict in self.conflicts:
-            if conflict.is_corrected:
-                self.note_damage(conflict.member, (f"it has other records than {conflict.other}",))
+            logs[name] = await end_of_log(place, recovery_folder(request.terms.state) / name)
+        except EtcdpilotError as error:
+            request.tell(f"the log of {name} cannot be read: {error.what}")
+    return logs
 
-    def further_evidence(self) -> list[DataCopy]:
-        """Return the stored copies that were not read as a source, but can show damaged values.
 
-        These are the user's file and, without a later backup, the one that the cluster was restored
-        from: a restore keeps the revision of each key.
-        """
-        is_unchecked = not all(survivor.salvaged.are_values_checked for survivor in self.usable)
-        names = {self.base.name} if self.base and (is_unchecked or self.base.unchecked) else set()
-        if is_unchecked and not self.backups and (restore := last_restore(self.state)):
-            names.add(restore.source.name)
-        names -= {backup.name for backup in self.backups}
-        return [self.stored.copies[name] for name in sorted(names & self.stored.openers.keys())]
+def voters_of(member: MemberSalvage) -> frozenset[str]:
+    """Name the voters of a member's cluster. A rebuild in place knows them only from its data."""
+    if not (member.earlier and member.best):
+        return member.terms.old.voters
+    voters = (each for each in member.best.salvaged.members if not each.is_learner)
+    return frozenset(each.name or f"{each.id:x}" for each in voters)
 
-    def compare_keys(self) -> None:
-        """Note for each snapshot which of the others contain its newest writes.
 
-        Two exact members whose records contradict each other count as separate histories, so that a
-        person chooses between them.
-        """
-        everyone = (*self.usable, *self.backups)
-        exact = {survivor.name for survivor in self.usable if survivor.salvaged.is_exact}
-        unsettled = ({each.member, each.other} for each in self.conflicts if not each.is_corrected)
-        contradicting = [names for names in unsettled if names <= exact]
+def unread_copies(stores: Inventory) -> list[DataCopy]:
+    """Return the stores and backups that could not even be listed with their revisions.
 
-        for own in everyone:
-            samples = {}
-            for other in everyone:
-                if {own.name, other.name} in contradicting:
-                    samples[other.name] = Relation.DIFFERS
-                elif other is not own:
-                    samples[other.name] = compare_writes(other, own)
-            self.relations[own.key] = Relations(samples)
+    The name of a damaged backup still tells its revision.
+    """
+    unread = []
+    for name, why in stores.unexamined.items():
+        if name not in stores.copies and name not in stores.no_snapshots:
+            parts = BACKUP_NAME.fullmatch(name)
+            content = Content(int(parts[2]) if parts else None)
+            unread.append(DataCopy(name, "", content=content, storage=Storage(problem=why)))
+    return unread
 
-    def require_copies(self) -> None:
-        """Raise the HostFailed of the first member whose files could not be copied, if any."""
-        for reading in self.readings.values():
-            if reading.copy_error:
-                raise reading.copy_error
 
-    def include(self, earlier: RestoreSource) -> None:
-        """Add what an earlier attempt of this recovery has found.
-
-        The logs that were ahead count even if they cannot be read any more, and the earlier data
-        remains a choice if its member has none now.
-        """
-        logs = earlier.old_logs
-        assert logs is not None
-        for name, log in logs.ahead:
-            if name in self.logs and log.goes_beyond(self.logs[name]):
-                self.readings[name].log = log
-        if logs.member not in (*self.logs, *self.stored.copies) and Path(earlier.path).exists():
-            self.usable.append(
-                DataCopy(
-                    logs.member, "", snapshot=Salvaged(earlier, logs.used.term, logs.used.index)
-                )
-            )
-
-    def candidates(self) -> SourceCandidates:
-        """Return all snapshots, backups and logs that were read, for the choice of a source."""
-        names = [survivor.name for survivor in self.usable]
-        voters = {name: self.voters_by(name) for name in ("", *names)}
-        return SourceCandidates(
-            self.members,
-            self.written_logs(),
-            self.backups,
-            self.stored.ranked(""),
-            self.logs_left_out,
-            voters,
-            {name: x.v2_keys for name, x in self.readings.items() if x.v2_keys is not None},
-            conflicts=self.conflicts,
-            unread=self.unread_copies(),
-        )
-
-    def unread_copies(self) -> list[DataCopy]:
-        """Return the stores and backups that could not even be listed with their revisions.
-
-        The name of a damaged backup still tells its revision.
-        """
-        unread = []
-        for name, why in self.stored.unexamined.items():
-            if name not in self.stored.copies and name not in self.stored.no_snapshots:
-                parts = BACKUP_NAME.fullmatch(name)
-                revision = int(parts[2]) if parts else None
-                unread.append(
-                    DataCopy(name, "", content=Content(revision), storage=Storage(problem=why))
-                )
-        return unread
-
-    def voters_by(self, name: str) -> frozenset[str]:
-        """Name the voters of the old cluster. Only a subclass reads them from `name`'s data."""
-        return self.old.voters
-
-    def keep_only(self, decision: SourceDecision) -> None:
-        """Forget the logs of the given-up histories, and note where to save their data."""
-        for survivor in decision.given_up:
-            file = f"{survivor.name}-{survivor.salvaged.source.sha256[:8]}.db".replace(" ", "-")
-            self.given_up[self.state.root / "set-aside" / file] = survivor
-        if decision.history:
-            for name in self.readings.keys() - set(decision.history):
-                self.readings[name].log = None
-
-    def written_logs(self) -> dict[str, LogEnd]:
-        """Return the end of each member's log, except of members that have stored no write.
-
-        The term of such a log means nothing.
-        """
-        empty = {survivor.name for survivor in self.usable if survivor.has_no_write}
-        return {name: log for name, log in self.logs.items() if name not in empty}
-
-    def save_given_up(self, keyring: Keyring, cluster: str) -> None:
-        """Save the snapshots of the histories that are given up, encrypted like the backups."""
-        for path, survivor in self.given_up.items():
-            if not path.exists():
-                plain = Path(survivor.salvaged.source.path)
-                keep_snapshot(plain, path, keyring.sealing(), cluster, plain_name(survivor.name))
-
-    def old_logs(self, cluster_id: str, source: DataCopy) -> OldLogs:
-        """Return a record of how far `source` and each readable log go, to notice later writes."""
-        readable = (
-            (name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index
-        )
-        return OldLogs(
-            cluster_id,
-            source.name,
-            LogEnd(source.salvaged.term, source.salvaged.index),
-            tuple(readable),
-        )
-
-    def discard(self) -> None:
-        """Delete all copies that were made. The members' own data is not changed."""
-        for survivor in self.usable:
-            copy = Path(survivor.salvaged.source.path)
-            copy.unlink(missing_ok=True)
-            manifest_path(copy).unlink(missing_ok=True)
-            with suppress(OSError):  # other backups are there
-                copy.parent.rmdir()
-        # This also deletes the copies that could not be used.
-        shutil.rmtree(recovery_folder(self.state), ignore_errors=True)
+def discard_copies(request: SalvageRequest) -> None:
+    """Delete all copies that were made. The members' own data is not changed."""
+    for copy in request.usable:
+        path = Path(copy.salvaged.source.path)
+        path.unlink(missing_ok=True)
+        manifest_path(path).unlink(missing_ok=True)
+        with suppress(OSError):  # other backups are there
+            path.parent.rmdir()
+    # This also deletes the copies that could not be used.
+    shutil.rmtree(recovery_folder(request.terms.state), ignore_errors=True)
 
 
 def as_base(copy: DataCopy, name: str) -> BackupInput:
     """Return the snapshot of a copy as the base for the WAL of a member."""
-    unchecked = (
-        "" if copy.salvaged.are_values_checked else f"The values in {name} have no checksum."
-    )
-    return BackupInput(Path(copy.salvaged.source.path), name, unchecked=unchecked)
+    data = copy.salvaged
+    unchecked = "" if data.are_values_checked else f"The values in {name} have no checksum."
+    return BackupInput(Path(data.source.path), name, unchecked=unchecked)

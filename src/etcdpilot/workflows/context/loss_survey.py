@@ -60,6 +60,7 @@ class LossSurvey:
 
     now: datetime
     sites: Sequence[CopySite] = ()
+    state: StateFolder | None = None  # of a cluster file, with further kept copies
     reads_volumes: bool = False  # temporary pods may be created
     seconds: float = QUESTION_SECONDS  # for all comparisons together
     aliases: dict[str, str] = field(default_factory=dict)  # the name of a member's site
@@ -145,8 +146,8 @@ class LossSurvey:
             if copy.name not in self.copies:
                 self.inventory.add(copy, too_slow if is_slow else stored.openers.get(copy.name))
 
-    async def add_kept(self, state: StateFolder | None) -> None:
-        kept = await copies_at(self.reachable_sites(), state, reads_volumes=self.reads_volumes)
+    async def add_kept(self) -> None:
+        kept = await copies_at(self.reachable_sites(), self.state, reads_volumes=self.reads_volumes)
         self.inventory.unexamined |= kept.unexamined
         for copy in kept.newest_first():
             if known := self.copies.get(copy.name):  # the user has named it, or it is a backup too
@@ -229,18 +230,27 @@ class LossSurvey:
     async def report(
         self,
         used: str,
-        pairs: Collection[tuple[str, str]],
+        others: Iterable[str],
         way_to_use: Callable[[str], Command] | None,
+        given_up: Collection[str] | None = None,
     ) -> LossReport:
+        """Report what the copy `used` lacks of the `others`, and offer kept copies with more.
+
+        What clients still write to the members that are `given_up` is lost too: by default, to all.
+        """
+        offers = {name: way_to_use(name) for name in self.worth_offering(used) if way_to_use}
+        read = [name for name in offers if used and self.copies[name].revision]
+        loss = await self.between(((name, used) for name in (*others, *read[:1])), used)
+        growing = (name for name in loss.open_ended if given_up is None or name in given_up)
+        return replace(loss, offers=offers, open_ended=tuple(growing))
+
+    async def between(self, pairs: Iterable[tuple[str, str]], used: str = "") -> LossReport:
         """Compare the `pairs`, each a copy that is given up and the one that replaces it.
 
         `used` is empty while the user must choose. All comparisons share one deadline.
         """
-        offers = {name: way_to_use(name) for name in self.worth_offering(used) if way_to_use}
-        read = [name for name in offers if used and self.copies[name].revision]
-        pairs = dict.fromkeys((*pairs, *((name, used) for name in read[:1])))
         deadline = asyncio.get_running_loop().time() + self.seconds
-        keys = [await self.compared(*each, deadline) for each in pairs]
+        keys = [await self.compared(*each, deadline) for each in dict.fromkeys(pairs)]
         if (
             self.seconds
             and self.inventory.can_open(used)
@@ -256,7 +266,7 @@ class LossSurvey:
             dict(sorted(self.inventory.unexamined.items())),
             used,
             tuple(keys),
-            offers=offers,
+            open_ended=self.accepting_writes(),
         )
 
     async def compared(self, given_up: str, used: str, deadline: float) -> KeyLoss:

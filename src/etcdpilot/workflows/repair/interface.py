@@ -36,7 +36,7 @@ from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.installed import InstalledMember
-    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.backup.source_choice import ChosenSource
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 MOST_COMPACTIONS = 3  # of one kind, if crashes of a member interrupt them
@@ -100,7 +100,7 @@ class RepairUser(Protocol):
     def show_finding(self, finding: Finding) -> None:
         """Print a finding of the diagnosis, such as the cause of the next repair."""
 
-    def show_copies(self, copies: SurvivorCollector, best: DataCopy | None) -> None:
+    def show_copies(self, copies: ChosenSource, best: DataCopy | None) -> None:
         """Show the copies of the data that were read, and the `best` one for a rebuild."""
 
     def show_loss(self, loss: LossReport) -> None:

@@ -75,13 +75,9 @@ async def add_loss_report(
             return replace(question, loss=await report_of_leaving_members(survey, question))
         used = likely_source(survey, question, platform, run)
         ahead = survey.ranked(CopyOrigin.MEMBER, CopyOrigin.BACKUP)[:1] if used else []
-        pairs = [
-            (each.name, used) for each in ahead if each.revision != survey.copies[used].revision
-        ]
-        loss = await survey.report(used, pairs, command_for_kept_copy(platform))
-    serving = tuple(copy.name for copy in loss.copies if copy.accepts_writes and copy.name != used)
-    is_rebuilding = platform.picture.is_rebuilding
-    loss = replace(loss, open_ended=serving if is_rebuilding else ())
+        others = [each.name for each in ahead if each.revision != survey.copies[used].revision]
+        given_up = survey.copies.keys() - {used} if platform.picture.is_rebuilding else ()
+        loss = await survey.report(used, others, command_for_kept_copy(platform), given_up)
     return replace(question, loss=loss) if run.backup else offering_kept(question, loss)
 
 
@@ -102,7 +98,7 @@ async def report_of_kept_copies(platform: RepairPlatform, run: RepairRun) -> Los
     if picture.can_have_quorum and not any(member.is_empty for member in failed):
         return None
     async with open_survey(platform, run) as survey:
-        loss = await survey.report("", (), command_for_kept_copy(platform))
+        loss = await survey.report("", (), command_for_kept_copy(platform), ())
     is_lost = any(each.trouble is not DataTrouble.UNREACHABLE for each in loss.causes)
     return replace(loss, advises=False) if loss.offers and is_lost else None
 
@@ -134,7 +130,7 @@ async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterat
                 stored = await stored_copies(context, sorted(hosts), STORE_SECONDS)
                 survey.add_stored(stored, platform.inputs.recorded.cluster_id)
                 survey.reads_volumes = reads_volumes
-                await survey.add_kept(context.state)
+                await survey.add_kept()
             yield survey
         return
     sites = foreign_sites(platform.cluster, run.tools_image)
@@ -143,7 +139,7 @@ async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterat
         await add_diagnosed(survey, platform, connection)
         if needs_source:
             survey.reads_volumes = reads_volumes
-            await survey.add_kept(None)
+            await survey.add_kept()
         yield survey
 
 
@@ -180,8 +176,7 @@ async def report_of_histories(survey: LossSurvey, platform: RepairPlatform) -> L
         for kept, other in permutations(histories, 2)
         if kept in worth_offering(histories) and kept[0].name != other[0].name
     ]
-    loss = await survey.report("", pairs, None)
-    return replace(loss, open_ended=tuple(copy.name for copy in loss.copies if copy.accepts_writes))
+    return await survey.between(pairs)
 
 
 async def report_of_leaving_members(survey: LossSurvey, question: Question) -> LossReport:
@@ -192,9 +187,7 @@ async def report_of_leaving_members(survey: LossSurvey, question: Question) -> L
     leaving = (leaving or {question.cause.where}) & survey.copies.keys()
     staying = (each for each in survey.ranked(CopyOrigin.MEMBER) if each.name not in leaving)
     used = next((each.name for each in staying if each.accepts_writes), "")
-    loss = await survey.report(used, [(name, used) for name in sorted(leaving) if used], None)
-    writable = (copy.name for copy in loss.copies if copy.accepts_writes and copy.name in leaving)
-    return replace(loss, open_ended=tuple(writable))
+    return await survey.report(used, sorted(leaving) if used else (), None, leaving)
 
 
 def likely_source(

@@ -27,11 +27,13 @@ from etcdpilot.model.reports.room import roomy_quota
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
+from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
+from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
@@ -39,7 +41,6 @@ from etcdpilot.workflows.context.kept_copies import SET_ASIDE_FOLDER
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import has_active_unit
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
 from etcdpilot.workflows.repair.report import RepairReport
@@ -107,14 +108,18 @@ class EmbeddedMembers(ForeignMembers):
     async def start(self, name: str) -> None:
         """Do nothing: the user starts these members."""
 
-    async def is_still_stopped(self, survivors: ForeignSurvivors) -> bool:
+    async def is_still_stopped(self, survivors: SalvagedCopies) -> bool:
         """Return True if all members are stopped, and raise Refused otherwise.
 
         An etcd can outlast the unit of RKE2 or k0s.
         """
-        salvaged = {survivor.name: survivor for survivor in survivors.usable}
-        for name in self.hosts:
-            runs = salvaged[name].runs if name in salvaged else await survivors.is_running(name)
+        salvaged = {survivor.name: survivor for survivor in survivors.members}
+        for name, member in self.hosts.items():
+            if name in salvaged:
+                runs = salvaged[name].runs
+            else:
+                place = locate_member(member)
+                runs = bool((await examine(member.machine.run, place, with_data=False)).runs)
             await self.stop(name, runs=runs)
         return True
 

@@ -33,8 +33,8 @@ from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.planning.checks.stops import in_deleted_files
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
+from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import DIRECTORY, PeerUrls, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice
@@ -115,11 +115,11 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     """
     name = user.data.place.name
 
-    async def needs_rebuild(survivors: ForeignSurvivors) -> bool:
+    async def needs_rebuild(survivors: SalvagedCopies) -> bool:
         """Tell whether the rule table would rebuild this one member, in place of starting it."""
         is_sound = (
-            any(not survivor.salvaged.source.alarms for survivor in survivors.usable)
-            and not survivors.damaged
+            any(not survivor.salvaged.source.alarms for survivor in survivors.members)
+            and not survivors.damage
         )
         data = Data.UNKNOWN if is_sound else Data.UNUSABLE
         member = MemberPicture(name, HostState.UP, ServiceState.DOWN, data, Seat.VOTER)

@@ -68,7 +68,7 @@ async def newer_kept_copies(
 
     survey = await start_survey(context, inputs)
     survey.add_stored(stored, inputs.recorded.cluster_id)
-    await survey.add_kept(context.state)
+    await survey.add_kept()
     lines = []
     for name in survey.worth_offering(""):
         revision = survey.copies[name].revision

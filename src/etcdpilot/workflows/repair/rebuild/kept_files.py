@@ -21,7 +21,7 @@ from etcdpilot.model.losses import CopyOrigin, LossReport
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.written_cluster import WrittenCluster
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.backup.source_choice import ChosenSource
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class FilesToPutBack:
 
 
 def files_to_put_back(
-    copy: BackupInput, mates: tuple[str, ...], survivors: ForeignSurvivors, work: Path
+    copy: BackupInput, mates: tuple[str, ...], chosen: ChosenSource, work: Path
 ) -> FilesToPutBack | None:
     """Return the files of a kept copy from before the present cluster, in which it had `mates`.
 
@@ -49,7 +49,7 @@ def files_to_put_back(
     if not (mates and Path(path).is_dir()):
         return None
     places = find_places(Path(path))
-    present = {report.cluster_id for report in survivors.reports} - {""}
+    present = {report.cluster_id for report in chosen.read.reports} - {""}
     if not (places.snap and places.wal and places.wal.is_dir() and present):
         return None
     with writing(trial := work / "kept.db"):
@@ -58,10 +58,9 @@ def files_to_put_back(
     cluster_id = as_hex(result.cluster_id)
     if cluster_id in present:
         return None
-    assert survivors.loss is not None
     if not result.is_sound:
         raise no_return(path, mates, "Its files are damaged, so etcd would not start with them.")
-    if later := later_copy(path, cluster_id, survivors.loss):
+    if later := later_copy(path, cluster_id, chosen.loss):
         raise no_return(path, mates, f"The member has gone on in that cluster, with {later}.")
     with BoltFile.open(places.snap / "db") as database:
         cluster = WrittenCluster(cluster_id, read_revisions(database).current)

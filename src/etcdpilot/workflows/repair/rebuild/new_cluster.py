@@ -9,6 +9,7 @@ from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
@@ -18,6 +19,7 @@ from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.etcd.space import is_full, quota_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Option
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import manager_of
@@ -31,10 +33,10 @@ from etcdpilot.observing.restore_source import (
     size_without_history,
 )
 from etcdpilot.planning.checks.new_data import NewData, NewMember, option_for
+from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.context.kept_copies import names_kept_copy
 from etcdpilot.workflows.members.correction_plans import fit_of
 from etcdpilot.workflows.repair.rebuild.files import NewCluster
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.site import PeerUrls, RebuildSite
 
 AGAIN = Command("repair", again=True)
@@ -46,7 +48,7 @@ UrlsByName = Mapping[str, tuple[str, ...]]
 
 
 def new_members(
-    site: RebuildSite, survivors: ForeignSurvivors, best: str, source: RestoreSource
+    site: RebuildSite, survivors: SalvagedCopies, best: str, source: RestoreSource
 ) -> tuple[UrlsByName, tuple[str, ...]]:
     """Return the peer URLs of each new member, the `best` one first, and name who is left out.
 
@@ -59,10 +61,10 @@ def new_members(
         with BoltFile.open(Path(source.path)) as database:
             stored = read_tables(database).members
     unlisted = () if stored else site.other_founders()
-    peer_urls = {}
+    ids, peer_urls = {copy.name: copy.member_id for copy in survivors.members}, {}
     for name in sorted(members, key=lambda each: each != best):
         is_alone = len(members) == 1 or (name == best and len(stored) == 1)
-        entry = survivors.entry_of(members[name], stored, is_alone=is_alone)
+        entry = entry_of(members[name].place, stored, ids.get(name, ""), is_alone=is_alone)
         if entry is None and not members[name].place.where:
             commands = (AGAIN.option("--member", each.name) for each in stored)
             remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *commands)
@@ -70,6 +72,21 @@ def new_members(
         peer_urls[name] = peer_urls_of(name, entry, site)
         stored = tuple(each for each in stored if each != entry)
     return peer_urls, unlisted or tuple(each.name or f"{each.id:x}" for each in stored)
+
+
+def entry_of(
+    place: MemberLocation, stored: tuple[StoredMember, ...], id_in_wal: str, *, is_alone: bool
+) -> StoredMember | None:
+    """Return a member's entry in a stored member list, found by peer URL or name, or None.
+
+    If neither matches and the member `is_alone`, take the list's only entry, or that with the ID in
+    its WAL. The WAL counts last, because it may be a copy.
+    """
+    matches = [x for x in stored if place.where and set(x.peer_urls) & set(place.peer_urls)]
+    matches += [each for each in stored if each.name == place.name]
+    if is_alone:
+        matches += [each for each in stored if len(stored) == 1 or as_hex(each.id) == id_in_wal]
+    return next(iter(matches), None)
 
 
 def mates_in(
@@ -116,9 +133,9 @@ def require_wanted_snapshot(
         raise other_cluster_refusal(tables, file.name, terms)
 
 
-def first_revision(survivors: ForeignSurvivors, source: RestoreSource, *, has_loss: bool) -> int:
+def first_revision(survivors: SalvagedCopies, source: RestoreSource, *, has_loss: bool) -> int:
     """Return a revision above all that clients may have seen, also if no copy has that one."""
-    copies = (*survivors.usable, *survivors.backups)
+    copies = (*survivors.members, *survivors.backups)
     revisions = [source.revision, *(copy.salvaged.revision for copy in copies)]
     if has_loss:
         revisions.append(revision_by_clock(datetime.now(UTC)))
@@ -128,7 +145,7 @@ def first_revision(survivors: ForeignSurvivors, source: RestoreSource, *, has_lo
 def with_former_members(
     new: NewCluster,
     site: RebuildSite,
-    survivors: ForeignSurvivors,
+    survivors: SalvagedCopies,
     left_out: tuple[str, ...],
     stored: tuple[StoredMember, ...],
 ) -> NewCluster:
@@ -145,7 +162,7 @@ def with_former_members(
 
 def new_data(
     site: RebuildSite,
-    survivors: ForeignSurvivors,
+    survivors: SalvagedCopies,
     source: RestoreSource,
     peer_urls: UrlsByName,
     *,
@@ -161,7 +178,7 @@ def new_data(
     if is_embedded or site.control_planes.names:  # their API servers stop and start with etcd
         clients = replace(clients, kubernetes=False)
     release = known_release(site, survivors) if has_backup else None
-    has_auth = any(survivor.salvaged.source.auth_enabled for survivor in survivors.usable)
+    has_auth = any(survivor.salvaged.source.auth_enabled for survivor in survivors.members)
     has_auth |= any(report.has_auth for report in survivors.reports)  # a salvage may lose it
     if not has_backup and any(is_full(source.needed_quota, each.quota) for each in members):
         with BoltFile.open(Path(source.path)) as database:  # the next round can compact it
@@ -185,7 +202,7 @@ def larger_quota(site: RebuildSite, source: RestoreSource) -> str:
     return f"Each member needs {option_for(source)}. {where}"
 
 
-def known_release(site: RebuildSite, survivors: ForeignSurvivors) -> tuple[int, int] | None:
+def known_release(site: RebuildSite, survivors: SalvagedCopies) -> tuple[int, int] | None:
     """Return the newest minor release that the members' data, logs or answers show, or None.
 
     A new cluster has the version 3.0 until its members agree, so that one says nothing.

@@ -21,7 +21,7 @@ from etcdpilot.planning.checks.new_data import DataCheck
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+    from etcdpilot.workflows.backup.survivors import SalvagedCopies
 
 Guard = DataCheck | Literal["host locks", "data in use", "probe from here", "room"]
 
@@ -95,7 +95,7 @@ class RebuildSite:
     members: Mapping[str, MemberData]
     supervisor: MemberSupervisor
     rules: Rules
-    is_needed: Callable[[ForeignSurvivors], Awaitable[bool]]  # still: reading and asking take long
+    is_needed: Callable[[SalvagedCopies], Awaitable[bool]]  # still: reading and asking take long
     evidence: ClusterEvidence | None = None
     config: ClientConfig | None = None
     installed: Mapping[str, InstalledMember] = field(default_factory=dict)

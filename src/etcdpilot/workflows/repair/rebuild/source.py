@@ -1,11 +1,13 @@
-"""Reads the data for a rebuild in place, decides on its source, checks that, and asks."""
+"""Prepares a rebuild in place: has its source chosen, works out the new cluster, and asks."""
 
 import asyncio
+import posixpath
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.backups.directory import DirectoryStore
@@ -37,25 +39,26 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.checks.new_data import check_new_data, quota_to_set
 from etcdpilot.planning.commands.restore_warnings import replacement_warning, way_to_missing_keys
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.backup.earlier_reading import EarlierReading
 from etcdpilot.workflows.backup.losses import (
-    add_survivors,
-    loss_by_decision,
     offering_kept_copies,
-    require_named_source,
-    with_kept_losses,
 )
+from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms
+from etcdpilot.workflows.backup.source_choice import ChosenSource, choose_source
+from etcdpilot.workflows.backup.survivors import SalvagedCopies, SalvageRequest, salvage_copies
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.context.member_snapshots import add_member_snapshots, installed_places
+from etcdpilot.workflows.context.stored_copies import add_folder
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.data_in_use import require_data_in_use
-from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack, files_to_put_back
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.new_cluster import (
@@ -77,7 +80,7 @@ WITHOUT_MATES = "The kept copy is of a cluster with {}. A rebuild does not bring
 class Choice:
     """Holds what was read, and the new cluster to which the user has consented."""
 
-    survivors: ForeignSurvivors
+    survivors: SalvagedCopies
     new: NewCluster
     left_out: tuple[str, ...]
     stored: tuple[StoredMember, ...]  # the member list of the best data
@@ -99,7 +102,8 @@ class Chooser:
     stack: AsyncExitStack
     left_out: LeftOutWatch
     has_stopped: bool = False
-    decision: SourceDecision = field(default_factory=SourceDecision)
+    chosen: ChosenSource | None = None  # the last one
+    answered_member: str | None = None  # whose history a person has chosen
     shown: list[Advice] = field(default_factory=list)
     answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
     accepted: tuple[Loss, ...] = ()  # by those answers
@@ -117,14 +121,15 @@ class Chooser:
         if not (self.has_stopped or await site.is_needed(survivors)):
             return None
 
-        source = await self.source_from(survivors)
+        shown = self.chosen.loss if self.chosen else None
+        chosen, source = await self.source_from(survivors)
         best = self.decision.member.name if self.decision.member else ""
         stored = survivors.member_list(best)
         peer_urls, left_out = new_members(site, survivors, best, source)
         if site.rules.is_one_directory and self.run.restores and self.backup:
             former, mates = mates_in(source, peer_urls)
             if not self.has_stopped:
-                reading = (self.backup, mates, survivors, self.work)
+                reading = (self.backup, mates, chosen, self.work)
                 self.kept = await asyncio.to_thread(files_to_put_back, *reading)
             if not (self.kept or left_out):
                 stored, left_out = former, mates
@@ -140,19 +145,31 @@ class Chooser:
         refusals, warnings = check_new_data(data, site.rules.without)
         if refusals:
             raise refusals[0].error
-        self.run.show_loss(survivors.loss)
+        self.run.show_loss(None if chosen.loss is shown else chosen.loss)
         for warning in (*warnings, await self.left_out.require_lost(left_out, stored)):
             if warning:
                 self.run.user.tell(warning)
         if not self.has_stopped and "room" not in site.rules.without:
             await self.disks.require_room_for(new)
 
-        plans = self.announcement(survivors, source)
+        plans = self.announcement(source)
         needs = self.consent_needed(survivors, left_out)
         if data.turns_auth_off:
             needs[WITHOUT_AUTH] = "This turns authentication off."
-        self.ask(plans, needs, survivors.loss)
+        self.ask(plans, needs, chosen.loss)
         return Choice(survivors, new, left_out, stored, data.clients, quota_to_set(data))
+
+    @property
+    def decision(self) -> SourceDecision:
+        """Return the last decision. A rebuild that only has to be finished has an empty one."""
+        return self.chosen.decision if self.chosen else SourceDecision()
+
+    @property
+    def named(self) -> str | None:
+        """Return the member that a person or --member has named."""
+        options = (*self.run.options, *self.repair.options)
+        by_option = (str(each[1]) for each in options if each[0] == "--member")
+        return self.answered_member or next(by_option, None)
 
     @property
     def source_name(self) -> str:
@@ -188,47 +205,44 @@ class Chooser:
 
     # Read.
 
-    async def read(self) -> ForeignSurvivors:
+    async def read(self) -> SalvagedCopies:
         """Read the data of all members and the user's backup, and return what can be salvaged.
 
         Unchanged files are fetched and read only once.
         """
-        run, site, members = self.run, self.site, {}
-        for number, (name, member) in enumerate(site.members.items()):
-            evidence = next((each for each in site.examined if each.location == member.place), None)
+        run, site, members = self.run, self.site, []
+        terms, serving = SalvageTerms(StateFolder(self.work)), {x.name for x in site.answering}
+        for number, (name, data) in enumerate(site.members.items()):
+            evidence = next((each for each in site.examined if each.location == data.place), None)
             mirror = DataMirror(self.work / f"mirror-{number}")
-            reading = self.readings.setdefault(name, EarlierReading(mirror, evidence))
-            members[name] = replace(member, mirror=reading.mirror)
+            earlier = self.readings.setdefault(name, EarlierReading(mirror, evidence))
             if self.has_stopped:
-                reading.forget_process()
-        serving = [copy.name for copy in site.answering]
-        installed = site.config.installed if site.config else ()
-        survivors = ForeignSurvivors(
-            members, self.readings, self.work, serving, self.snapshot_of, installed
-        )
-        options = (*run.options, *self.repair.options)
-        survivors.named = next((str(each[1]) for each in options if each[0] == "--member"), None)
+                earlier.forget_process()
+            data, runs = replace(data, mirror=earlier.mirror), name in site.running
+            snapshot = self.snapshot_of if name in serving else None
+            members.append(MemberSalvage(name, data, terms, snapshot, runs, earlier=earlier))
+        members.sort(key=lambda member: member.name not in serving)
         if run.backup and self.backup is None:  # only once: its pod may be stopped later
             self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
-        survivors.base = self.backup
-        async for doing in survivors.gather():
-            run.user.tell(Remedy(doing), "… ")
-        self.require_copies(survivors)
-        for index, survivor in enumerate(survivors.usable):
-            runs = survivor.runs or survivor.name in site.running
-            survivors.usable[index] = survivor.with_process(runs=runs)
-        return survivors
 
-    def require_copies(self, survivors: ForeignSurvivors) -> None:
+        def tell(doing: str) -> None:
+            run.user.tell(Remedy(doing), "… ")
+
+        stored = partial(snapshots_on_hosts, site)
+        request = SalvageRequest(members, terms, stored, tell, self.backup, self.named)
+        survivors = await salvage_copies(request)
+        self.require_copies(survivors)
+        return replace(survivors, served={x.name: x.revision or 0 for x in site.answering})
+
+    def require_copies(self, survivors: SalvagedCopies) -> None:
         """Raise HostFailed if the files of a member cannot be copied, unless that is accepted.
 
         --accept-data-loss accepts it only at the first reading, so that the plan shows it.
         """
         if not self.has_stopped and ACCEPT_LOSS in self.run.options:
-            self.unread = {name for name, each in survivors.readings.items() if each.copy_error}
-        for name, reading in survivors.readings.items():
-            error = reading.copy_error
-            if error is not None and name not in self.unread:
+            self.unread = set(survivors.copy_errors)
+        for name, error in survivors.copy_errors.items():
+            if name not in self.unread:
                 risk = f"To go on without the files of {name}, and lose any writes that only they have:"
                 error.advice = Remedy(error.advice, risk, AGAIN.plus("--accept-data-loss"))
                 raise error
@@ -250,62 +264,38 @@ class Chooser:
 
     # Decide.
 
-    async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
-        """Decide which copy the cluster is rebuilt from, show the copies, and return its snapshot.
+    async def source_from(self, survivors: SalvagedCopies) -> tuple[ChosenSource, RestoreSource]:
+        """Have the source chosen, show the copies, and return the choice with its snapshot.
 
         Ask first if the members have separate histories. Raise Refused if there is no data at all.
         """
-        served = {copy.name: copy.revision or 0 for copy in self.site.answering}
-        candidates = replace(survivors.candidates(), served=served)
-        decision = choose(candidates, self.wish(survivors))
+        run, wish, shown = self.run, self.wish(survivors), self.chosen
+        decision = choose(survivors, wish)
         if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
-            choice = SourceDecision(rivals=decision.rivals or tuple(survivors.usable))
-            survivors.loss = await self.loss_report(survivors, choice)
-            self.ask_history(survivors)
-            decision = choose(candidates, self.wish(survivors))
-        survivors.keep_only(decision)
-        survivors.given_up = {}  # their data is set aside where it is
-        file = survivors.base
-        if decision.takes_file and file:
-            terms = Terms(manifest=file.manifest, without_checksum=True)
-            source = await verify_source(file.path, file.name, terms, survivors.floor)
-            decision = decision.with_file(source)
-            if self.run.restores:  # each write until the stop would make it a new question
-                decision = replace(decision, lost=decision.lost[:1])
-        is_new_loss = decision.loss.writes != self.decision.loss.writes
-        self.decision = decision
-        if is_new_loss or not self.shown or decision.source is None:
-            survivors.loss = await self.loss_report(survivors, decision)
-            self.decision = with_kept_losses(decision, survivors.loss)
-            self.run.user.show_copies(survivors, None if decision.takes_file else decision.chosen)
+            undecided = wish if decision.rivals else SourceWish(is_split=True)
+            self.ask_history(await self.chosen_by(survivors, undecided, None))
+        chosen = self.chosen = await self.chosen_by(survivors, self.wish(survivors), shown)
+        decision, is_new = chosen.decision, shown is None or chosen.loss is not shown.loss
+        if is_new:
+            run.user.show_copies(chosen, None if decision.takes_file else decision.chosen)
         if decision.source is None:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
             refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
-            assert survivors.loss is not None
-            raise offering_kept_copies(refusal, survivors.loss)
-        self.require_named_backup(survivors)
-        return decision.source
+            raise offering_kept_copies(refusal, chosen.loss)
+        if is_new and ACCEPT_LOSS in run.options and not self.has_stopped:
+            chosen.require_named_backup(way_to_name)
+        return chosen, decision.source
 
-    def require_named_backup(self, survivors: ForeignSurvivors) -> None:
-        """Raise Refused if only --accept-data-loss would prefer a snapshot to a newer kept copy."""
-        chosen, run = self.decision.chosen, self.run
-        is_unnamed = chosen is not None and not (chosen.kind.has_log or run.backup)
-        if is_unnamed and ACCEPT_LOSS in run.options and survivors.loss and not self.has_stopped:
-            naming = Remedy("Copy it to this machine, and name it:", AGAIN.plus("--backup FILE"))
-            if chosen and is_snapshot_name(chosen.name):
-                naming = Remedy(AGAIN.plus("--backup {}", chosen.name))
-            require_named_source(survivors.loss, naming)
-
-    def wish(self, survivors: ForeignSurvivors) -> SourceWish:
+    def wish(self, survivors: SalvagedCopies) -> SourceWish:
         """Return what the user has said about the source: the member to keep, or a snapshot.
 
         With --data-dir, or if it names the only member, --member is no choice of a source: it only
         says which member the data belongs to.
         """
-        keeps, named = self.repair.consent.keeps, survivors.named
-        if self.site.rules.is_one_directory or [*survivors.data] == [named]:
+        keeps, named = self.repair.consent.keeps, self.named
+        if self.site.rules.is_one_directory or [*self.site.members] == [named]:
             named = None
-        written = [survivor for survivor in survivors.usable if not survivor.has_no_write]
+        written = [survivor for survivor in survivors.members if not survivor.has_no_write]
         return SourceWish(
             named,
             keeps if named in keeps else (),
@@ -315,39 +305,38 @@ class Chooser:
             insists=self.run.restores,
         )
 
-    async def loss_report(
-        self, survivors: ForeignSurvivors, decision: SourceDecision
-    ) -> LossReport:
-        """Return the report of all copies of the data, and of what this decision would lose."""
+    async def chosen_by(
+        self, survivors: SalvagedCopies, wish: SourceWish, shown: ChosenSource | None
+    ) -> ChosenSource:
+        """Choose by this wish. The report of the loss also has the kept copies on these hosts."""
         members, sites = self.site.members, []
         for name, member in members.items():
-            beside = (
-                each.place.data for each in members.values() if each.place.host == member.place.host
-            )
+            beside = (x.place.data for x in members.values() if x.place.host == member.place.host)
             sites.append(CopySite.at(member.run_script, replace(member.place, name=name), beside))
         is_by_path = self.site.rules.is_one_directory
         survey = LossSurvey(datetime.now(UTC), sites, refers_by_paths=is_by_path)
-        await add_survivors(survey, survivors)
         if not self.has_stopped:
             # Members that answer may have a quorum only if they are apart, or if all is well.
+            decision = choose(survivors, wish)
             may_serve = bool(decision.rivals or decision.given_up) or self.run.restores
-            may_serve |= self.repair.stops_quorum
-            survey.may_serve = dict.fromkeys(self.site.running, may_serve)
-        await survey.add_kept(None)
-        loss = await loss_by_decision(survey, survivors, decision, self.way_to_use)
-        is_limited = self.repair.consent.shown is not None and not decision.rivals
-        return replace(loss, asks_again=is_limited)
+            survey.may_serve = dict.fromkeys(
+                self.site.running, may_serve or self.repair.stops_quorum
+            )
+        return await choose_source(
+            survivors, wish, self.repair.consent, survey, self.way_to_use, shown
+        )
 
-    def ask_history(self, survivors: ForeignSurvivors) -> None:
+    def ask_history(self, chosen: ChosenSource) -> None:
         """Show the members' diverged data, and ask whose is kept. The answer becomes this repair.
 
         Only members with writes are offered, unless none has any. The answer covers the writes of
         the others that were shown.
         """
-        self.run.user.show_copies(survivors, None)
-        written = [survivor for survivor in survivors.usable if not survivor.has_no_write]
+        survivors = chosen.read
+        self.run.user.show_copies(chosen, None)
+        written = [survivor for survivor in survivors.members if not survivor.has_no_write]
         cause, shown = self.repair.cause, tuple(map(as_shown, written))
-        choices = written or survivors.usable
+        choices = written or list(survivors.members)
         answers = []
         for copy in choices:
             remedy, options = (
@@ -358,11 +347,9 @@ class Chooser:
             answers.append(Repair(cause, remedy, options=options, consent=consent))
         text = "The members have separate histories. Whose data is kept?"
         self.repair = self.run.answer(
-            Question(
-                cause, Topic.HISTORY, text, tuple(answers), code="CLU-002", loss=survivors.loss
-            )
+            Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002", loss=chosen.loss)
         )
-        survivors.named = self.repair.consent.keeps[0]
+        self.answered_member = self.repair.consent.keeps[0]
 
     # Ask.
 
@@ -376,15 +363,15 @@ class Chooser:
             raise Refused(what, remedy=remedy, code="REF-011")
         require_wanted_snapshot(self.backup, source, new.former_ids, self.run.options)
 
-    def announcement(self, survivors: ForeignSurvivors, source: RestoreSource) -> list[Advice]:
+    def announcement(self, source: RestoreSource) -> list[Advice]:
         """Say which data the members get. `restore` and `undo` say it as with a cluster file."""
         if self.run.verb == "repair" or self.kept:
-            return [plan_text(tuple(survivors.data), source, self.kept)]
+            return [plan_text(tuple(self.site.members), source, self.kept)]
         warning = replacement_warning(source, "The present data is renamed, not deleted.")
         return [warning, way_to_missing_keys(source)] if self.site.answering else [warning]
 
     def consent_needed(
-        self, survivors: ForeignSurvivors, left_out: tuple[str, ...]
+        self, survivors: SalvagedCopies, left_out: tuple[str, ...]
     ) -> dict[Option, str]:
         """Return the options that this rebuild needs, each with a sentence about what it loses.
 
@@ -405,11 +392,11 @@ class Chooser:
             return needs
         if self.repair.stops_quorum:
             needs[REBUILD] = f"{NO_SAFE_REJOIN} {STOPS_CLUSTER}"
-        elif len(survivors.data) > 1 or rules.always_needs_option:
+        elif len(self.site.members) > 1 or rules.always_needs_option:
             needs[REBUILD] = "This makes a new cluster."
-            if len(survivors.data) > 1 and not run.restores:
+            if len(self.site.members) > 1 and not run.restores:
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
-        has_reason = needs or self.decision.lost or self.decision.doubts or survivors.damaged
+        has_reason = needs or self.decision.lost or self.decision.doubts or survivors.damage
         if not (has_reason or run.backup or REBUILD in run.options):
             needs[DELETE_HISTORY] = (
                 "No damage was found in the data, but its history cannot be kept."
@@ -420,7 +407,7 @@ class Chooser:
                 del needs[REBUILD]
         return needs
 
-    def ask(self, plans: list[Advice], needs: dict[Option, str], loss: LossReport | None) -> None:
+    def ask(self, plans: list[Advice], needs: dict[Option, str], loss: LossReport) -> None:
         """Show the plan and its losses, and ask for the consent that the options have not given.
 
         Ask once, and again only if the data of the stopped members shows another loss.
@@ -445,6 +432,27 @@ class Chooser:
             self.run.answer(replace(question, loss=loss))
             self.answered += missing
             self.accepted = self.decision.loss.writes
+
+
+async def snapshots_on_hosts(site: RebuildSite, cluster_ids: set[str]) -> Inventory:
+    """List the snapshots that k3s, RKE2 or the timers of etcdpilot have saved on the hosts."""
+    stored = Inventory(tuple(sorted(cluster_ids)))
+    places = await installed_places(site.config.installed if site.config else (), cluster_ids)
+    await add_member_snapshots(stored, places, only_present=True)
+    for member in site.members.values():
+        place = member.place
+        usual = place.data.endswith("/db/etcd") and f"{posixpath.dirname(place.data)}/snapshots"
+        for folder in dict.fromkeys((usual, place.options.get("etcd-snapshot-dir"))):
+            if folder:
+                await add_folder(stored, member.run_script, folder, place.host)
+    return stored
+
+
+def way_to_name(snapshot: str) -> Remedy:
+    """Advise how to name a snapshot on a host as the source."""
+    if is_snapshot_name(snapshot):
+        return Remedy(AGAIN.plus("--backup {}", snapshot))
+    return Remedy("Copy it to this machine, and name it:", AGAIN.plus("--backup FILE"))
 
 
 def plan_text(members: tuple[str, ...], source: RestoreSource, kept: FilesToPutBack | None) -> str:

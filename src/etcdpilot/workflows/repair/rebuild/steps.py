@@ -194,7 +194,7 @@ class RebuildSteps:
 
     def note_what_is_given_up(self) -> None:
         """Record the old data for `undo`, before any of it moves."""
-        old_data = sides_of_survivors(self.chosen.survivors.usable)
+        old_data = sides_of_survivors(self.chosen.survivors.members)
         if self.run.verb != "repair":
             old_data = [replace(each, command=self.run.verb) for each in old_data]
         judged, source = self.site.members, self.chooser.source_name

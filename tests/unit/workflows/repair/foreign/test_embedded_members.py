@@ -54,12 +54,13 @@ def servers(last_unit):
 )
 @pytest.mark.parametrize("has_usable_data", [True, False])
 async def test_a_server_is_stopped_only_if_neither_its_unit_nor_its_etcd_runs(
-    unit, etcd_runs, is_refused, has_usable_data
+    monkeypatch, unit, etcd_runs, is_refused, has_usable_data
 ):
-    survivors = Mock(usable=[salvaged("m1", 2, 9, None)])
-    survivors.is_running = AsyncMock(side_effect={"m2": False, "m3": etcd_runs}.get)
+    survivors = Mock(members=[salvaged("m1", 2, 9, None)])
+    processes = AsyncMock(side_effect=[Mock(runs=False), Mock(runs=etcd_runs)])
+    monkeypatch.setattr("etcdpilot.workflows.repair.foreign.embedded.examine", processes)
     if has_usable_data:
-        survivors.usable.append(salvaged("m3", 2, 9, None, runs=etcd_runs))
+        survivors.members.append(salvaged("m3", 2, 9, None, runs=etcd_runs))
     with refused_if(is_refused):
         assert await servers(unit).is_still_stopped(survivors)
 

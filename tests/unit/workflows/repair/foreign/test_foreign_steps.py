@@ -177,7 +177,7 @@ async def test_no_option_gives_up_a_member_that_another_host_reaches(probe):
 @cases("cluster_id, keys", {"the others began again": ("c1", 0), "another cluster": ("c2", 5)})
 async def test_yes_neither_corrects_nor_starts_a_member_with_another_history(cluster_id, keys):
     evidence = one_down(STOPPED)
-    serving = [replace(each, keys=keys) for each in answering_copies(evidence)]
+    serving = [each.with_content(keys=keys) for each in answering_copies(evidence)]
     apart = copy_of(2, Relation.DIFFERS, cluster_id, revision=9, missing_in={"m1", "m3"})
     evidence = replace(
         evidence, copies=copies_of(*serving, apart), findings=(fault("CLU-035", EDIT),)

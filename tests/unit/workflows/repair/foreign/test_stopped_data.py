@@ -91,7 +91,7 @@ async def test_a_directory_that_has_just_changed_is_watched(
 
 
 def salvaged(*alarms, damaged=()):
-    return Mock(usable=[Mock(source=Mock(alarms=alarms))], damaged=damaged)
+    return Mock(members=[Mock(**{"salvaged.source.alarms": alarms})], damage=damaged)
 
 
 @cases(
@@ -108,7 +108,7 @@ def salvaged(*alarms, damaged=()):
         "sound, with a backup": (salvaged(), "", "old.db", True),
         "an alarm": (salvaged("NOSPACE"), "", None, True),
         "damaged": (salvaged(damaged={"m1"}), "", None, True),
-        "empty": (Mock(usable=[], damaged=()), "", None, True),
+        "empty": (Mock(members=[], damage=()), "", None, True),
     },
 )
 async def test_sound_data_is_rebuilt_only_on_request(

@@ -20,7 +20,7 @@ from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.own.own_next_step import own_picture
-from tests.unit.data_copies import data_copy
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (
     DATA,
@@ -49,7 +49,7 @@ def examined(*lines, **changes):
 
 
 def compared(fate):
-    return {"copies": (data_copy(A, "c5", fate=fate),)}
+    return {"copies": copies_of(data_copy(A, "c5", fate=fate))}
 
 
 def classified(observed, evidence=(), operations=(), attempts=None, faults=()):

@@ -1,17 +1,17 @@
 """Which data a rebuild in place takes, and which option each of its losses needs."""
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
@@ -22,13 +22,14 @@ from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.workflows.backup.member_reading import MemberReading
+from etcdpilot.workflows.backup import source_choice
+from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.repair.rebuild import files, source
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
+from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, DIRECTORY, RebuildSite
-from tests.unit.data_copies import changed, data_copy, salvaged
+from tests.unit.data_copies import changed, copies_of, data_copy, salvaged
 from tests.unit.doctor_evidence import ENTRIES, entry
 from tests.unit.start_evidence import seen
 from tests.unit.tables import cases, refused_if
@@ -66,24 +67,23 @@ class Disks:
     has_backup: bool = False
     is_directory: bool = False
 
-    async def read_into(self, survivors):
+    async def salvage(self, request):
         entries = ENTRIES[: self.listed or self.members]
         listed = tuple(StoredMember(x.id, x.name, x.peer_urls, (), False) for x in entries)
-        readings = survivors.readings = defaultdict(MemberReading, survivors.readings)
-        for each in self.found:
-            survivors.usable.append(each)
-            readings[each.name].log = LogEnd(
-                each.salvaged.term, each.salvaged.index, is_certain=True
-            )
-            readings[each.name].salvage = Mock(members=listed)
-        for name, log in self.logs.items():
-            readings[name].log = log
-        for name, error in self.uncopied.items():
-            readings[name].copy_error = error
-        readings["m1"].damage = ("its WAL",) if self.is_damaged else ()
-        readings["m1"].v2_keys = self.v2_keys
-        survivors.stored = Inventory(copies={each.name: each for each in self.stored})
-        yield "reading"
+        members = copies_of(*(each.with_snapshot(members=listed) for each in self.found))
+        logs = {x.name: LogEnd(x.salvaged.term, x.salvaged.index, True) for x in members}
+        return SalvagedCopies(
+            members,
+            logs | dict(self.logs),
+            stored=self.stored,
+            voters={each.name: [entry.name for entry in listed] for each in members},
+            v2_keys={"m1": self.v2_keys},
+            terms=request.terms,
+            stores=Inventory(copies={each.name: each for each in self.stored}),
+            base=request.base,
+            damage={"m1": ("its WAL",)} if self.is_damaged else {},
+            copy_errors=self.uncopied,
+        )
 
 
 @pytest.fixture
@@ -95,13 +95,11 @@ def probe(monkeypatch):
 
 @pytest.fixture
 def change_for(monkeypatch, tmp_path, probe):
-    monkeypatch.setattr(source, "verify_source", AsyncMock(return_value=BACKUP))
+    monkeypatch.setattr(source_choice, "verify_source", AsyncMock(return_value=BACKUP))
     monkeypatch.setattr(files.Disks, "require_room_for", AsyncMock())
 
     def build(disks, run, **answer):
-        monkeypatch.setattr(
-            ForeignSurvivors, "gather", lambda survivors: disks.read_into(survivors)
-        )
+        monkeypatch.setattr(source, "salvage_copies", disks.salvage)
         run.backup = BACKUP.name if disks.has_backup else None
         run.user.open_backup = lambda name: nullcontext(BackupInput(Path(name), name))
         places = [seen(number + 1).location for number in range(disks.members)]
@@ -319,27 +317,18 @@ async def test_where_the_peer_url_of_a_member_comes_from(change_for, trusts_opti
     assert (await change.choose()).new.peer_urls == {"m1": (url,)}
 
 
-@cases(
-    "runs, answering, expected",
-    {
-        "stopped": (False, (), False),
-        "its process was seen": (True, (), True),
-        "it only answers": (False, ("m1",), True),
-    },
-)
-async def test_any_sign_of_life_counts_as_running(change_for, runs, answering, expected):
-    change = change_for(Disks([changed(data_of("m1"), runs=runs)]), unattended())
-    change.site.running = answering
-    assert (await change.read()).usable[0].runs is expected
+async def test_a_member_that_only_answers_counts_as_running(change_for, monkeypatch):
+    change = change_for(Disks(members=2), unattended())
+    monkeypatch.setattr(source, "salvage_copies", salvage := AsyncMock(side_effect=Disks().salvage))
+    change.site.running = ("m1",)
+    await change.read()
+    assert [member.runs for member in salvage.call_args.args[0].members] == [True, False]
 
 
 @cases("is_alone, name", {"rebuilt alone": (True, "other"), "beside others": (False, None)})
-def test_a_wal_that_may_be_a_copy_identifies_only_a_single_member(tmp_path, is_alone, name):
-    data = MemberData(None, seen(1).location)
-    survivors = ForeignSurvivors({"m1": data}, {}, tmp_path)
-    survivors.readings["m1"].salvage = Mock(member_id=8)
+def test_a_wal_that_may_be_a_copy_identifies_only_a_single_member(is_alone, name):
     stored = (StoredMember(7, "one", (), (), False), StoredMember(8, "other", (), (), False))
-    listed = survivors.entry_of(data, stored, is_alone=is_alone)
+    listed = entry_of(seen(1).location, stored, as_hex(8), is_alone=is_alone)
     assert (listed and listed.name) == name
 
 

@@ -23,9 +23,15 @@ from etcdpilot.observing.starts.data_copies import files_in, read_piece
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.repair.faults import INTERRUPTED
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup import member_salvage
-from etcdpilot.workflows.repair.rebuild.earlier_reading import EarlierReading
-from etcdpilot.workflows.repair.rebuild.foreign_survivors import ForeignSurvivors
+from etcdpilot.workflows.backup.earlier_reading import EarlierReading
+from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms
+from etcdpilot.workflows.backup.survivors import (
+    SalvageRequest,
+    salvage_copies,
+)
+from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.volume_change import volumes_locked
@@ -118,13 +124,26 @@ async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch)
         return real(path)
 
     monkeypatch.setattr(member_salvage, reader, read)
-    members = {x: stopped_member(tmp_path, x, 2, WRITES) for x in MEMBERS}
-    earlier = {name: EarlierReading(Mock()) for name in members}
-    collector = ForeignSurvivors(members, earlier, tmp_path / "work")
-    async for _ in collector.gather():
-        pass
-    assert [each.name for each in collector.usable] == ["new"]
-    assert collector.readings["old"].copy_error.why == "Input/output error."
+    found = await salvage_of(tmp_path, MEMBERS)
+    assert [each.name for each in found.members] == ["new"]
+    assert found.copy_errors["old"].why == "Input/output error."
+
+
+async def salvage_of(folder, names):
+    terms, members = SalvageTerms(StateFolder(folder / "work")), []
+    for name in names:
+        data, earlier = stopped_member(folder, name, 2, WRITES), EarlierReading(Mock())
+        members.append(MemberSalvage(name, data, terms, earlier=earlier))
+    request = SalvageRequest(members, terms, AsyncMock(return_value=Inventory()), print)
+    return await salvage_copies(request)
+
+
+@pytest.mark.parametrize("answers", [False, True])
+@pytest.mark.parametrize("is_seen", [False, True])
+async def test_any_sign_of_life_counts_as_running(answers, is_seen):
+    earlier = EarlierReading(Mock(), Mock(runs=is_seen))
+    member = MemberSalvage("m1", None, None, runs=answers, earlier=earlier)
+    assert await member.is_running() is (answers or is_seen)
 
 
 def test_a_zeroed_block_in_a_wal_is_not_taken_for_a_missing_snapshot(tmp_path):

@@ -7,7 +7,7 @@ from etcdpilot.hosts.data_directory.data_mirror import DataMirror
 from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import Salvaged
 from etcdpilot.model.reports.starts import ListedFile, StartEvidence
 
 
@@ -17,7 +17,7 @@ class EarlierReading:
 
     mirror: DataMirror  # its files on this machine
     evidence: StartEvidence | None = None  # of the diagnosis
-    salvage: tuple[Salvage, DataCopy] | None = None
+    salvage: tuple[Salvage, Salvaged] | None = None
     salvaged_files: tuple[ListedFile, ...] = ()
     snapshot: Path | None = None  # the last one that its process gave
 
@@ -29,7 +29,7 @@ class EarlierReading:
         evidence = self.evidence
         if evidence and not (isinstance(evidence.data, Known) and are_same(evidence.files, files)):
             self.evidence = None
-        has_snapshot = self.salvage and Path(self.salvage[1].salvaged.source.path).exists()
+        has_snapshot = self.salvage and Path(self.salvage[1].source.path).exists()
         if not (has_snapshot and are_same(self.salvaged_files, files)):
             self.salvage = None
         self.salvaged_files = files
