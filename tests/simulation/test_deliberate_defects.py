@@ -52,7 +52,7 @@ DEFECTS = {
     ),
     "a recovery takes the oldest data": Defect(
         [
-            (survivors.most_advanced, lambda found: min(found, key=lambda each: each.index)),
+            (survivors.most_advanced, lambda found: min(found, key=lambda x: x.salvaged.index)),
             (survivors.losses, lambda *_: ()),
         ],
         [

@@ -3,16 +3,16 @@
 from copy import replace
 
 from etcdpilot.model.reports.copies import (
-    Content,
     Copies,
+    CopyContent,
+    CopyProcess,
+    CopyStorage,
     DataCopy,
-    Process,
     Relations,
     Salvaged,
-    Storage,
 )
 
-PARTS = {"content": Content, "process": Process, "storage": Storage}
+PARTS = {"content": CopyContent, "process": CopyProcess, "storage": CopyStorage}
 
 
 class StagedCopy(DataCopy, frozen=True):

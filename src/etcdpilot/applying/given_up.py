@@ -16,7 +16,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import NO_COPIES, Content, Copies, DataCopy, Process
+from etcdpilot.model.reports.copies import NO_COPIES, Copies, CopyContent, CopyProcess, DataCopy
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
@@ -153,9 +153,9 @@ def as_answered(name: str, status: MemberStatus) -> DataCopy:
         name,
         as_hex(status.cluster_id),
         as_hex(status.member_id),
-        content=Content(status.revision),
+        content=CopyContent(status.revision),
         log=RaftLog(status.raft_term, status.raft_index),
-        process=Process(leader=status.leader),
+        process=CopyProcess(leader=status.leader),
     )
 
 

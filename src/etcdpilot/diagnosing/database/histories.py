@@ -30,7 +30,7 @@ from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin
 from etcdpilot.model.facts import UNDECIDED, Fix
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import Content, Copies, CopyKind, DataCopy, Process
+from etcdpilot.model.reports.copies import Copies, CopyContent, CopyKind, CopyProcess, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.histories import (
     History,
@@ -76,7 +76,7 @@ def answering_copies(evidence: ClusterEvidence) -> Copies:
         status = member.status.value
         entries = member.listed.value if isinstance(member.listed, Known) else ()
         own_name = next((entry.name for entry in entries if entry.id == status.member_id), "")
-        process = Process(
+        process = CopyProcess(
             url=member.url,
             leader=status.leader if isinstance(member.read, Known) else 0,
             raft_index=status.raft_index,
@@ -87,7 +87,7 @@ def answering_copies(evidence: ClusterEvidence) -> Copies:
             as_hex(status.cluster_id),
             as_hex(status.member_id),
             entries,
-            content=Content(status.revision),
+            content=CopyContent(status.revision),
             process=process,
         )
         copies.append(copy)

@@ -25,6 +25,7 @@ from etcdpilot.model.code_names import (
 from etcdpilot.model.facts import FindingFacts
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.health_answers import HealthAnswer, against
+from etcdpilot.model.reports.past_data import Descent
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import majority
@@ -33,7 +34,7 @@ from etcdpilot.model.units import time_text
 if TYPE_CHECKING:
     from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
+    from etcdpilot.model.reports.past_data import DataStart, PastData
     from etcdpilot.model.spec.backups import BackupMark
 
 
@@ -127,7 +128,7 @@ def diff_advice(name: str) -> Remedy:
     return Remedy("To see which keys are missing:", Command("backup diff {} --summary", name))
 
 
-def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, NearbyCopy]]:
+def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, DataCopy]]:
     """Return the copies beside which the cluster has started empty, or from an earlier copy.
 
     A member's WAL shows that it was among the founders of an empty cluster, and when. Nothing from
@@ -161,38 +162,39 @@ def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, NearbyC
 
 
 def is_left_behind(
-    nearby: NearbyCopy, start: DataStart, past: PastData, evidence: ClusterEvidence
+    nearby: DataCopy, start: DataStart, past: PastData, evidence: ClusterEvidence
 ) -> bool:
     """Tell whether the cluster runs on an earlier copy of this data, as after a failed move."""
-    if nearby.has_other_writes or (nearby.has_same_origin and start.key_of(nearby) in past.noted):
+    descent = start.descents.get(nearby.name)
+    if descent is Descent.FORKED or (descent and start.key_of(nearby) in past.noted):
         return True
-    return nearby.is_ahead and (nearby.copy.revision or 0) > present_revision(evidence)
+    return descent is Descent.AHEAD and (nearby.revision or 0) > present_revision(evidence)
 
 
-def is_older(nearby: NearbyCopy, start: DataStart, evidence: ClusterEvidence) -> bool:
+def is_older(nearby: DataCopy, start: DataStart, evidence: ClusterEvidence) -> bool:
     """Tell whether a nearby copy has writes from before the member's empty start.
 
     A damaged copy may have some.
     """
-    revision = nearby.copy.revision
+    revision = nearby.revision
     if start.origin is None or revision == 1:
         return False
-    if nearby.origin is not None:
-        return nearby.origin.began < start.origin.began
+    if nearby.storage.origin is not None:
+        return nearby.storage.origin.began < start.origin.began
     is_ahead = (revision or 0) > present_revision(evidence)
-    return nearby.written + (0 if is_ahead else 1) <= start.origin.began  # in whole seconds
+    return nearby.storage.written + (0 if is_ahead else 1) <= start.origin.began  # in whole seconds
 
 
-def is_given_up(nearby: NearbyCopy, start: DataStart, past: PastData) -> bool:
+def is_given_up(nearby: DataCopy, start: DataStart, past: PastData) -> bool:
     """Tell whether somebody asked for a new cluster in place of this copy, as after `destroy`."""
     assert start.origin is not None
-    if nearby.copy.cluster_id not in ("", as_hex(start.origin.cluster_id)):
-        return nearby.is_ours or past.built_at is not None
-    return past.built_at is not None and nearby.written <= past.built_at
+    if nearby.cluster_id not in ("", as_hex(start.origin.cluster_id)):
+        return nearby.storage.has_our_name or past.built_at is not None
+    return past.built_at is not None and nearby.storage.written <= past.built_at
 
 
 def was_of_cluster(
-    nearby: NearbyCopy, start: DataStart, holders: int, evidence: ClusterEvidence
+    nearby: DataCopy, start: DataStart, holders: int, evidence: ClusterEvidence
 ) -> bool:
     """Tell whether a nearby copy is of the whole cluster, and not of one member that ran alone.
 
@@ -200,7 +202,7 @@ def was_of_cluster(
     """
     assert start.origin is not None
     founders = start.origin.founders
-    former = {member.id: member.name for member in nearby.copy.members}
+    former = {member.id: member.name for member in nearby.members}
     names = {member.entry.id: member.entry.name for member in evidence.members if member.entry}
     shared = sum(each in former or names.get(each) in former.values() for each in founders)
     return max(shared, holders) >= majority(len(founders))
@@ -213,11 +215,11 @@ def present_revision(evidence: ClusterEvidence) -> int:
 
 def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a cluster that started empty or from an earlier copy, beside data that it lacks."""
-    pairs = sorted(abandoned_copies(evidence), key=lambda each: each[1].copy.name)
+    pairs = sorted(abandoned_copies(evidence), key=lambda each: each[1].name)
     if not pairs:
         return
-    start, best = max(pairs, key=lambda each: each[1].copy.revision or 0)
-    copy, origin = best.copy, start.origin
+    start, copy = max(pairs, key=lambda each: each[1].revision or 0)
+    origin, descent = start.origin, start.descents.get(copy.name)
     when = ""
     if origin:
         when = f" at {time_text(datetime.fromtimestamp(origin.began, UTC))}"
@@ -228,14 +230,14 @@ def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
     what = f"The cluster started empty{when}, beside older data. {copy.name} {has}."
     why = f"Clients get only what was written since. It is now at revision {present_revision(evidence)}."
-    if best.has_same_origin:
+    if descent:
         what = f"The cluster has started from an earlier copy of its data. {copy.name} {has}."
         why = f"Clients do not get the later writes. It is now at revision {present_revision(evidence)}."
-    if best.has_other_writes:
+    if descent is Descent.FORKED:
         what = f"The cluster lacks writes of another copy of its data. {copy.name} {has}."
         why = "It has other writes at that revision. It has started from an earlier copy, or a trial has run on that one."
-    remedy = Remedy(way_back_to(best, evidence), ACCEPT)
-    names = tuple(each.copy.name for _, each in pairs)
+    remedy = Remedy(way_back_to(copy, start, evidence), ACCEPT)
+    names = tuple(each.name for _, each in pairs)
     yield Finding(STARTED_EMPTY, Severity.ERROR, CLUSTER, what, why, remedy, details=names)
 
 
@@ -262,15 +264,15 @@ def started_without_mount(past: PastData) -> Iterator[Finding]:
     yield Finding.error(STARTED_EMPTY, CLUSTER, what, why, remedy)
 
 
-def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
+def way_back_to(nearby: DataCopy, start: DataStart, evidence: ClusterEvidence) -> Remedy:
     """Advise how to get back the keys of an abandoned copy.
 
     No rebuild is advised while the old cluster may still serve on other hosts.
     """
-    name = nearby.copy.name
+    name = nearby.name
     if evidence.managed:
         return Remedy(diff_advice(name), GO_BACK, Command("restore {}", name))
-    if nearby.is_on_other_volume:
+    if nearby.kept.path in start.elsewhere:
         return Remedy(
             "`data-dir`, a mount, or the name of a volume or project, may have changed. If that was a mistake, "
             "change it back. First save what was written since:",
@@ -278,9 +280,9 @@ def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
         )
     entries = [member.entry for member in evidence.members if member.entry]
     ids, names = {entry.id for entry in entries}, {entry.name for entry in entries}
-    named = (member for member in nearby.copy.members if member.name)
+    named = (member for member in nearby.members if member.name)
     others = tuple(sorted(x.name for x in named if x.id not in ids and x.name not in names))
-    if others and len(nearby.copy.members) > 1:
+    if others and len(nearby.members) > 1:
         return Remedy(
             f"That data is of a cluster with {listed(others)}, which may still serve its keys. "
             "Change nothing yet. Name all hosts:",
@@ -376,8 +378,4 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
 
 def copies_of_unknown_age(starts: Sequence[DataStart]) -> list[DataCopy]:
     """Return the copies beside members whose WAL no longer shows how their data began."""
-    copies = []
-    for start in starts:
-        if start.origin is None:
-            copies += [nearby.copy for nearby in start.copies]
-    return copies
+    return [copy for start in starts if start.origin is None for copy in start.copies]

@@ -28,6 +28,7 @@ from etcdpilot.model.state.member_state import majority
 if TYPE_CHECKING:
     from etcdpilot.libs.key_value import KeyValue
     from etcdpilot.libs.snapshot.table_values import StoredMember
+    from etcdpilot.libs.wal.origin import LogOrigin
     from etcdpilot.libs.wal.summary import EntryMark
     from etcdpilot.model.state.restore_record import RestoreSource
 
@@ -47,7 +48,7 @@ class CopyKind(Enum):
         return self in (CopyKind.MEMBER, CopyKind.RETURNED)
 
 
-class Content(Struct, frozen=True):
+class CopyContent(Struct, frozen=True):
     """Says how far the keys, users and roles of a copy go."""
 
     revision: int | None = None
@@ -60,7 +61,7 @@ class Content(Struct, frozen=True):
     last_request: tuple[int, EntryMark] | None = None  # with its index; only beside an estimate
 
 
-class Process(Struct, frozen=True):
+class CopyProcess(Struct, frozen=True):
     """Describes the etcd that uses a copy, by its own answers and by its host."""
 
     runs: bool = False
@@ -72,15 +73,18 @@ class Process(Struct, frozen=True):
     stop: Command | None = None
 
 
-class Storage(Struct, frozen=True):
+class CopyStorage(Struct, frozen=True):
     """Describes the files of a copy: where they lie, their age and size, and their faults."""
 
     time: datetime | None = None  # when it was saved, set aside, or last written
     is_time_of_file: bool = False  # nothing tells when this snapshot was taken
+    written: int = 0  # when its files were last changed, in seconds since 1970
+    origin: LogOrigin | None = None  # how its cluster began, by its first WAL file
     size: int | None = None  # in bytes
     reference: str = ""  # the name that `backup diff` takes for a backup or a kept copy
     host: str = ""  # of a snapshot that a member has saved
     kept: KeptPlace = NOT_KEPT
+    has_our_name: bool = False  # it is named like the data that etcdpilot sets aside
     is_damaged: bool = False
     problem: str = ""  # why it could not be read
 
@@ -135,11 +139,11 @@ class DataCopy(Struct, frozen=True):
     member_id: str = ""
     members: tuple[MemberEntry, ...] = ()
     kind: CopyKind = CopyKind.MEMBER
-    content: Content = Content()
+    content: CopyContent = CopyContent()
     log: RaftLog = NO_LOG
-    process: Process = Process()
+    process: CopyProcess = CopyProcess()
     place: MemberLocation | None = None
-    storage: Storage = Storage()
+    storage: CopyStorage = CopyStorage()
     snapshot: Salvaged | None = None
 
     @property
@@ -202,7 +206,7 @@ class DataCopy(Struct, frozen=True):
 
     def with_files(self, data: DataReport) -> DataCopy:
         """Return a copy with what the data directory shows. IDs and members it has told stay."""
-        content = Content(
+        content = CopyContent(
             data.revision or self.revision,
             len(data.unapplied_keys) if data.keys == 0 else data.keys,
             data.has_no_write,

@@ -12,7 +12,7 @@ from enum import Enum
 
 from msgspec import Struct
 
-from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy, Storage
+from etcdpilot.model.reports.copies import CopyContent, CopyKind, CopyStorage, DataCopy
 
 NAME = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]*)-(\d{8}T\d{6}Z)")  # the member, and the time
 ANOTHER_CLUSTER = "another"  # in place of a cluster ID
@@ -96,8 +96,8 @@ class MemberSnapshot(Struct, frozen=True):
             self.name,
             self.cluster_id,
             kind=CopyKind.BACKUP,
-            content=Content(self.revision),
-            storage=Storage(self.taken_at, size=self.size, reference=self.name, host=self.host),
+            content=CopyContent(self.revision),
+            storage=CopyStorage(self.taken_at, size=self.size, reference=self.name, host=self.host),
         )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -12,17 +14,12 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupComparison
 
 
-class NearbyCopy(Struct, frozen=True):
-    """Says how a kept copy relates to the data of the working member beside it."""
+class Descent(Enum):
+    """Says how a kept copy relates to the data in use, if one was copied from the other."""
 
-    copy: DataCopy
-    origin: LogOrigin | None
-    written: int  # when its files were last changed, in seconds since 1970
-    is_ours: bool = False  # etcdpilot has set it aside
-    is_on_other_volume: bool = False  # or elsewhere, out of reach of the search for kept copies
-    has_same_origin: bool = False  # one of the two was copied from the other
-    is_ahead: bool = False  # of the files in use, with the same origin
-    has_other_writes: bool = False  # than those have at the same revision
+    SAME = auto()  # nothing shows a write that the data in use lacks
+    AHEAD = auto()
+    FORKED = auto()  # it has other writes at the same revision
 
 
 class DataStart(Struct, frozen=True):
@@ -36,7 +33,9 @@ class DataStart(Struct, frozen=True):
     is_accepted: bool = False  # a person has chosen to go on with it
     origin: LogOrigin | None = None  # only read if something needs it
     created: int = 0  # the ctime of its directory, which tells it from data that is put back
-    copies: tuple[NearbyCopy, ...] = ()
+    copies: tuple[DataCopy, ...] = ()
+    descents: Mapping[str, Descent] = {}  # by the names of those with the same origin
+    elsewhere: tuple[str, ...] = ()  # paths out of reach of the search for kept copies
     of_unknown_owner: str = ""  # unused data that may be its own
     lost_mount: str = ""  # had its data at an earlier look, and it has started empty since
 
@@ -45,8 +44,8 @@ class DataStart(Struct, frozen=True):
         """Return when its cluster started empty, or 0 if its WAL does not show that."""
         return int(self.origin.began) if self.origin else 0
 
-    def key_of(self, nearby: NearbyCopy) -> str:
-        return f"{nearby.copy.name} {self.created}"
+    def key_of(self, copy: DataCopy) -> str:
+        return f"{copy.name} {self.created}"
 
 
 class PastData(Struct, frozen=True):

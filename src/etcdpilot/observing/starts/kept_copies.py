@@ -22,7 +22,7 @@ from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import Content, DataCopy, Storage
+from etcdpilot.model.reports.copies import CopyContent, CopyStorage, DataCopy
 from etcdpilot.model.reports.kept_copies import KeptPlace
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
@@ -30,6 +30,7 @@ from etcdpilot.observing.starts.data_files import in_pieces
 from etcdpilot.observing.starts.kept_layout import (
     KeptFiles,
     KeptLayout,
+    has_our_name,
     reason_in_name,
     time_in_name,
 )
@@ -190,7 +191,9 @@ async def described(
     reason = reason_in_name(files.path)
     kept = KeptPlace(place.name, files.path, place.host, reason, separate_wal, files.parts)
     time = time_in_name(files.path) or datetime.fromtimestamp(files.changed, UTC)
-    storage = Storage(time, size=files.used or None, problem=files.problem)
+    written = max((each.written for each in (files.database, *files.logs) if each), default=0)
+    storage = CopyStorage(time, written=written, size=files.used or None, problem=files.problem)
+    storage = replace(storage, has_our_name=has_our_name(files.path))
     copy = DataCopy("", whose.cluster_id, whose.member_id, whose.entries, storage=storage)
     copy = copy.kept_at(kept)
     if files.problem:
@@ -199,7 +202,9 @@ async def described(
     if not isinstance(result, Known):
         return copy.with_storage(problem=result.why)
     revision, is_exact, of_auth, has_auth, last_request = result.value
-    content = Content(revision, has_auth=has_auth, auth_revision=of_auth, is_estimate=not is_exact)
+    content = CopyContent(
+        revision, has_auth=has_auth, auth_revision=of_auth, is_estimate=not is_exact
+    )
     return replace(copy, content=replace(content, last_request=last_request))
 
 

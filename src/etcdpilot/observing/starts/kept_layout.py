@@ -70,6 +70,10 @@ def time_in_name(path: str) -> datetime | None:
     return None
 
 
+def has_our_name(path: str) -> bool:
+    return "aside-" in path or time_in_name(path) is not None
+
+
 def reason_in_name(path: str) -> str:
     name = posixpath.basename(path)
     return next((reason for pattern, reason in REASONS if re.search(pattern, name)), BY_HAND)

@@ -10,7 +10,8 @@ from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.wal.origin import FIRST_FILE, LogOrigin, first_request_time, read_origin
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.past_data import DataStart, NearbyCopy
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.past_data import DataStart, Descent
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
 from etcdpilot.observing.starts.data_files import in_pieces
@@ -22,7 +23,7 @@ from etcdpilot.observing.starts.kept_copies import (
     layout_at,
     owner_of,
 )
-from etcdpilot.observing.starts.kept_layout import KeptFiles, time_in_name
+from etcdpilot.observing.starts.kept_layout import KeptFiles, has_our_name
 
 
 async def with_nearby_copies(
@@ -49,7 +50,7 @@ async def with_nearby_copies(
     start = replace(start, origin=origin)
     if origin and origin.member_id not in origin.founders:
         return replace(start, has_rejoined=True)
-    copies = []
+    copies, descents = [], {}
     beside = await kept_files(run, place, others)
     elsewhere = [each for each in unused if all(each != files.path for files, _ in beside)]
     for files, whose in await with_same_ids(run, place, elsewhere, origin):
@@ -62,13 +63,14 @@ async def with_nearby_copies(
     for files, whose in beside:
         if files.database is None:
             continue
-        nearby = await nearby_copy(run, place, files, whose)
-        nearby = replace(nearby, is_on_other_volume=files.path in elsewhere)
-        if not (origin and nearby.origin and nearby.origin.began == origin.began):
-            copies.append(nearby)
-        elif nearby.copy.revision and not nearby.is_ours:
-            copies.append(await compared_with(layout.live, nearby, files, run, place))
-    return replace(start, copies=tuple(copies))
+        copy = await described(run, place, files, whose)
+        first = await origin_of(run, files)
+        if origin and first and first.began == origin.began:
+            if not copy.revision or has_our_name(files.path):
+                continue
+            descents[copy.name] = await descent_of(layout.live, copy, files, run, place)
+        copies.append(copy.with_storage(origin=first))
+    return replace(start, copies=tuple(copies), descents=descents, elsewhere=tuple(elsewhere))
 
 
 async def with_copies_since_restore(
@@ -78,44 +80,32 @@ async def with_copies_since_restore(
     first_run = first_request_time(*await head_of(run, live))
     if first_run is None or start.restored_at is None:
         return start
-    copies = []
+    copies, descents = [], {}
     for files, whose in await kept_files(run, place, others):
-        if files.database is None or is_set_aside(files):
+        if files.database is None or has_our_name(files.path):
             continue
         if first_request_time(*await head_of(run, files)) == first_run:
-            nearby = await nearby_copy(run, place, files, whose)
-            copies.append(await compared_with(live, nearby, files, run, place))
-    return replace(start, restored_at=min(start.restored_at, int(first_run)), copies=tuple(copies))
+            copies.append(copy := await described(run, place, files, whose))
+            descents[copy.name] = await descent_of(live, copy, files, run, place)
+    restored_at = min(start.restored_at, int(first_run))
+    return replace(start, restored_at=restored_at, copies=tuple(copies), descents=descents)
 
 
-def is_set_aside(files: KeptFiles) -> bool:
-    return "aside-" in files.path or time_in_name(files.path) is not None
-
-
-async def nearby_copy(
-    run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner
-) -> NearbyCopy:
-    written = max(each.written for each in (files.database, *files.logs) if each)
-    copy = await described(run, place, files, whose)
-    return NearbyCopy(copy, await origin_of(run, files), written, is_set_aside(files))
-
-
-async def compared_with(
-    live: KeptFiles, nearby: NearbyCopy, files: KeptFiles, run: RunScript, place: MemberLocation
-) -> NearbyCopy:
-    """Add whether a copy of the same origin has writes that the files in use lack.
+async def descent_of(
+    live: KeptFiles, copy: DataCopy, files: KeptFiles, run: RunScript, place: MemberLocation
+) -> Descent:
+    """Tell whether a copy of the same origin has writes that the files in use lack.
 
     Those are read after the copy, which may be growing. etcd changes them meanwhile, so a
     difference counts only if it shows twice.
     """
-    nearby, copy = replace(nearby, has_same_origin=True), nearby.copy
     revision = (await described(run, place, live, DataOwner())).revision
     if revision and copy.revision and revision < copy.revision and not copy.content.is_estimate:
-        return replace(nearby, is_ahead=True)
+        return Descent.AHEAD
     for _ in range(2):
         if await in_pieces(run, partial(have_forked, live, files)) != Known(True):
-            return nearby
-    return replace(nearby, has_other_writes=True)
+            return Descent.SAME
+    return Descent.FORKED
 
 
 def have_forked(live: KeptFiles, copy: KeptFiles, read: ReadPiece) -> bool:

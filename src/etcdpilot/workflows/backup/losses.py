@@ -15,7 +15,7 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyContent, CopyKind, DataCopy
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.member_snapshots import time_in
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
@@ -95,7 +95,7 @@ def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: Plan
             continue
         client = connection.client().at(connection.endpoints[name])
         copy = DataCopy(
-            name, as_hex(status.cluster_id), "", members, content=Content(status.revision)
+            name, as_hex(status.cluster_id), "", members, content=CopyContent(status.revision)
         )
         survey.add_running(copy.with_process(leader=status.leader), client)
 
@@ -107,7 +107,7 @@ def copy_of_source(source: RestoreSource, manifest: Manifest | None) -> DataCopy
     is the modification time of the file, or None if there is no such file.
     """
     kind = CopyKind.KEPT if split_name(source.name) else CopyKind.BACKUP
-    copy = DataCopy(source.name, "", kind=kind, content=Content(source.revision))
+    copy = DataCopy(source.name, "", kind=kind, content=CopyContent(source.revision))
     if source.moment or source.name == RECORDED:
         return copy.with_storage(time=source.moment.time if source.moment else None)
     is_of_recovery = Path(source.path).parent.name == RECOVERY  # its name is only a description

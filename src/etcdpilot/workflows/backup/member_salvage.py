@@ -26,7 +26,7 @@ from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.copies import DataCopy, Process, Salvaged
+from etcdpilot.model.reports.copies import CopyProcess, DataCopy, Salvaged
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.reports.survivors import loses_least, losses
@@ -320,7 +320,7 @@ class MemberSalvage:
             report = replace(report, has_keyless_writes=tables.has_keyless_writes)
         member_id = report.member_id or (as_hex(self.member_id) if self.member_id else "")
         copy = DataCopy(self.name, report.cluster_id or self.terms.old.id, member_id)
-        return replace(copy.with_files(report), process=Process(runs), snapshot=salvaged)
+        return replace(copy.with_files(report), process=CopyProcess(runs), snapshot=salvaged)
 
     def look_up(self, indexes: set[int]) -> None:
         """Add the entries at these indexes of its WAL to the log of its copy."""

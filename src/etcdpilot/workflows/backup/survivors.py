@@ -26,13 +26,13 @@ from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.record_conflicts import RecordConflict
 from etcdpilot.model.reports.copies import (
-    Content,
     Copies,
+    CopyContent,
     CopyKind,
+    CopyStorage,
     DataCopy,
     Relations,
     Salvaged,
-    Storage,
 )
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
@@ -346,8 +346,8 @@ def unread_copies(stores: Inventory) -> list[DataCopy]:
     for name, why in stores.unexamined.items():
         if name not in stores.copies and name not in stores.no_snapshots:
             parts = BACKUP_NAME.fullmatch(name)
-            content = Content(int(parts[2]) if parts else None)
-            unread.append(DataCopy(name, "", content=content, storage=Storage(problem=why)))
+            content = CopyContent(int(parts[2]) if parts else None)
+            unread.append(DataCopy(name, "", content=content, storage=CopyStorage(problem=why)))
     return unread
 
 

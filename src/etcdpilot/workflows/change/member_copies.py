@@ -16,7 +16,7 @@ from etcdpilot.diagnosing.faults.start_faults import failed_member, member_for
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.copies import Copies, CopyKind, DataCopy, Process, judged
+from etcdpilot.model.reports.copies import Copies, CopyKind, CopyProcess, DataCopy, judged
 from etcdpilot.model.reports.histories import contested, histories_of
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
 from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
@@ -173,7 +173,7 @@ class MemberReader:
 
         data, runs = examination.data, bool(examination.runs)
         name = failed_member(examination, self.evidence).name
-        process = Process(runs, is_detached=examination.is_detached)
+        process = CopyProcess(runs, is_detached=examination.is_detached)
         without_place = ReadCopy(DataCopy(name, "", process=process))
         has_shell = False
         try:

@@ -19,7 +19,7 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
-from etcdpilot.model.reports.copies import UNREAD, Content, DataCopy
+from etcdpilot.model.reports.copies import UNREAD, CopyContent, DataCopy
 from etcdpilot.model.reports.kept_copies import (
     SET_ASIDE,
     KeptPlace,
@@ -206,7 +206,7 @@ def copy_in_file(path: Path, reason: str) -> DataCopy:
     try:
         if manifest := manifest_beside(path):
             cluster_id = as_hex(manifest.cluster_id) if manifest.cluster_id else ""
-            return replace(copy, content=Content(manifest.revision), cluster_id=cluster_id)
+            return replace(copy, content=CopyContent(manifest.revision), cluster_id=cluster_id)
         with BoltFile.open(path) as database:
             return copy.with_content(revision=read_revisions(database).current)
     except (OSError, Corrupt, SpecError) as error:

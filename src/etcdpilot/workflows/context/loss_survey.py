@@ -127,9 +127,8 @@ class LossSurvey:
             return
         if data.storage.problem:
             self.add_cause(name, DataTrouble.DAMAGED, data.storage.problem)
-        written = max(each.written for each in (files.database, *files.logs) if each)
         copy = data.kept_at(replace(data.kept, path=site.place.data))
-        copy = copy.with_storage(time=datetime.fromtimestamp(written, UTC))
+        copy = copy.with_storage(time=datetime.fromtimestamp(data.storage.written, UTC))
         copy = replace(copy, name=name, kind=CopyKind.MEMBER)
         note = self.causes[name].trouble.value if name in self.causes else ""
         self.add(copy, note, partial(opened_quickly, site, copy))

@@ -23,7 +23,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy, Storage
+from etcdpilot.model.reports.copies import CopyContent, CopyKind, CopyStorage, DataCopy
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.observing.starts.data_files import SnapshotHead, head_at, head_in
 from etcdpilot.observing.starts.member_snapshots import cluster_id_of
@@ -47,21 +47,21 @@ def described_by(manifest: Manifest, name: str) -> DataCopy:
         name,
         as_hex(manifest.cluster_id) if manifest.cluster_id else "",
         kind=CopyKind.BACKUP,
-        content=Content(manifest.revision, manifest.keys),
-        storage=Storage(manifest.taken_at, size=manifest.size, reference=name),
+        content=CopyContent(manifest.revision, manifest.keys),
+        storage=CopyStorage(manifest.taken_at, size=manifest.size, reference=name),
     )
 
 
 def described_by_head(head: SnapshotHead, name: str, cluster_ids: Iterable[str]) -> DataCopy:
     """Describe a snapshot without a manifest. Its members show which of these IDs it has."""
     cluster_id = cluster_id_of(head, cluster_ids)
-    return DataCopy(name, cluster_id, kind=CopyKind.BACKUP, content=Content(head.revision))
+    return DataCopy(name, cluster_id, kind=CopyKind.BACKUP, content=CopyContent(head.revision))
 
 
 def recording(timeline: str, revision: int) -> DataCopy:
     """Describe the recorded changes of a timeline, up to this revision."""
     cluster_id = timeline.partition("-")[0]
-    return DataCopy(RECORDED, cluster_id, kind=CopyKind.RECORDING, content=Content(revision))
+    return DataCopy(RECORDED, cluster_id, kind=CopyKind.RECORDING, content=CopyContent(revision))
 
 
 async def add_file(stored: Inventory, name: str, opener: Opener) -> None:

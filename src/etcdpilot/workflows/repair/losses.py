@@ -19,7 +19,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.losses import CopyOrigin, DataTrouble, LossReport
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
-from etcdpilot.model.reports.copies import Content, CopyKind, DataCopy, Storage
+from etcdpilot.model.reports.copies import CopyContent, CopyKind, CopyStorage, DataCopy
 from etcdpilot.model.reports.histories import sides_of, worth_offering
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
@@ -226,8 +226,8 @@ def add_plain_file(survey: LossSurvey, name: str) -> None:
     """
     with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
         written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
-        content = Content(read_revisions(database).current)
-        storage = Storage(written, is_time_of_file=True, reference=name)
+        content = CopyContent(read_revisions(database).current)
+        storage = CopyStorage(written, is_time_of_file=True, reference=name)
         copy = DataCopy(name, "", kind=CopyKind.BACKUP, content=content, storage=storage)
         survey.add_snapshot(copy, Path(name))
 

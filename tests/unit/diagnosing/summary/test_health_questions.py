@@ -18,7 +18,7 @@ from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.backups import Backups, HashCheck, HashResult
 from etcdpilot.model.reports.health_answers import Overall, Reply
-from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
+from etcdpilot.model.reports.past_data import DataStart, Descent, PastData
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.observing.members.own_backups import MemberReach, judged_by
@@ -44,11 +44,8 @@ BACKUP = LastBackup("c1/b", "s3://b/c1/b.db", 6000, NOW, NOW, ID)
 MISSED = BackupMark(BACKUP, LastWrite("6b", 6000, 1, 0), missed_at=5000)
 ORIGIN = LogOrigin(THEN - 100, frozenset({1, 2, 3}), 1, CLUSTER_ID)
 FOUNDERS = tuple(MemberEntry(number, f"m{number}", (), (), False) for number in (1, 2, 3))
-OLD = NearbyCopy(
-    kept_copy("m1", "/data/member.bak", revision=40, cluster_id=ID, members=FOUNDERS),
-    ORIGIN._replace(began=THEN - 9000),
-    THEN - 200,
-)
+OLD = kept_copy("m1", "/data/member.bak", revision=40, cluster_id=ID, members=FOUNDERS)
+OLD = changed(OLD, origin=ORIGIN._replace(began=THEN - 9000), written=THEN - 200)
 EMPTY_START = DataStart("m1", origin=ORIGIN, copies=(OLD,))
 
 
@@ -60,8 +57,9 @@ def past(start=EMPTY_START, marks=(), **more):
     return cluster_evidence(past=PastData(BackupComparison(marks), (start,), **more))
 
 
-def beside(**changes):
-    return replace(EMPTY_START, copies=(replace(OLD, **changes),))
+def beside(descent=None, **changes):
+    descents = {OLD.name: descent} if descent else {}
+    return replace(EMPTY_START, copies=(changed(OLD, **changes),), descents=descents)
 
 
 def entry(member_id, name):
@@ -69,7 +67,7 @@ def entry(member_id, name):
 
 
 def beside_cluster_of(*members):
-    return beside(copy=changed(OLD.copy, members=members))
+    return beside(members=members)
 
 
 def errors_in(evidence):
@@ -115,20 +113,16 @@ def test_a_missing_backup_is_a_no_and_only_a_warning():
     assert answer_to(HealthQuestion.RESTORE, evidence).reply is Reply.YES
 
 
-SAME = beside(origin=ORIGIN, has_same_origin=True)
-STALE = beside(
-    origin=ORIGIN, has_same_origin=True, is_ahead=True, copy=changed(OLD.copy, revision=10**6)
-)
+SAME = beside(Descent.SAME, origin=ORIGIN)
+STALE = beside(Descent.AHEAD, origin=ORIGIN, revision=10**6)
 LOSSES = {
     "more was written since than the copy has": past(),
     "the copy has lost its first WAL file": past(beside(origin=None)),
     "it was restored before that": past(replace(STALE, origin=None, restored_at=THEN - 100)),
-    "it has other writes at that revision": past(
-        beside(origin=ORIGIN, has_same_origin=True, has_other_writes=True)
-    ),
+    "it has other writes at that revision": past(beside(Descent.FORKED, origin=ORIGIN)),
     "it runs on an earlier copy": past(STALE),
     "it has passed that revision since": past(SAME, noted=(SAME.key_of(OLD),)),
-    "we have set it aside": past(beside(is_ours=True), built_at=THEN - 9001),
+    "we have set it aside": past(beside(has_our_name=True), built_at=THEN - 9001),
     "the member has deleted its first WAL file since": past(
         replace(EMPTY_START, origin=None), noted=(EMPTY_START.key_of(OLD),)
     ),
@@ -139,9 +133,9 @@ NO_LOSSES = {
     "the old data was put back": past(beside(origin=ORIGIN._replace(began=THEN))),
     "a later copy of the database": past(beside(origin=None, written=THEN)),
     "an earlier copy of the same data": past(SAME),
-    "a copy without writes": past(beside(copy=changed(OLD.copy, revision=1))),
+    "a copy without writes": past(beside(revision=1)),
     "one member had run alone": past(beside_cluster_of(entry(9, "m1"))),
-    "destroy": past(beside(is_ours=True, copy=changed(OLD.copy, cluster_id="d"))),
+    "destroy": past(beside(has_our_name=True, cluster_id="d")),
     "destroy with a fixed token": past(built_at=THEN - 101),
     "a restore by hand": past(DataStart("m1", restored_at=THEN + 5), (MISSED,), has_file=True),
 }
@@ -217,7 +211,7 @@ def test_an_empty_start_without_the_mount_of_an_earlier_look_is_a_loss(tmp_path)
         (seen,) = with_lost_mounts([start], {"m1": mount}, StateFolder(tmp_path))
         return errors_in(past(seen))
 
-    old, empty = DataStart("m1", origin=OLD.origin), DataStart("m1", origin=ORIGIN)
+    old, empty = DataStart("m1", origin=OLD.storage.origin), DataStart("m1", origin=ORIGIN)
     assert look(old, "/data") == []
     assert look(DataStart("m1", "it ended early"), "") == []
     assert look(empty, "") == look(empty, "") == ["DATA-031"]

@@ -6,7 +6,7 @@ from etcdpilot.model.reports.given_up import as_sides, given_up_beside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.workflows.context.kept_copies import names_kept_copy
-from tests.unit.data_copies import copies_of, data_copy
+from tests.unit.data_copies import changed, copies_of, data_copy
 from tests.unit.tables import cases
 
 
@@ -47,6 +47,6 @@ def test_each_history_is_named_once_by_its_best_copy_that_was_set_aside():
     },
 )
 def test_whose_rejoin_gives_up_writes(changes, keeps, is_given_up):
-    serving = replace(stopped("a", "1", 9), leader=1)
-    leaving = replace(stopped("b", "1", 5), **changes)
-    assert bool(given_up_beside([serving, leaving], [leaving], keeps)) is is_given_up
+    serving = changed(stopped("a", "1", 9), leader=1)
+    leaving = changed(stopped("b", "1", 5), **changes)
+    assert bool(given_up_beside(copies_of(serving, leaving), [leaving], keeps)) is is_given_up
