@@ -251,8 +251,8 @@ def identity_of_file(path: Path) -> tuple[int | bytes, ...]:
     """Return a snapshot's inode, size, times and checksum, to notice a change without reading it.
 
     Return nothing if it cannot be read. A write within the same tick of the clock keeps the times.
-    But then either the checksum is another one, or it does not fit any more, and etcd's tool
-    refuses the file.
+    But then either the checksum is another one, or it does not fit any more, and the file is
+    refused while it is sent.
     """
     try:
         with path.open("rb") as file:
@@ -327,9 +327,9 @@ def hash_after_restore(
 ) -> KeysHash | None:
     """Compute from the snapshot the hash of keys that a restored member will return, or None.
 
-    To bump the revision, etcd's tool adds one empty record with the new revision, and marks that
+    To bump the revision, a restore adds one empty record with the new revision, and marks that
     revision as compacted. So the restored member keeps only the newest record of each live key, and
-    the empty one. If not `by_etcd`, `libs.snapshot.continuation` does it.
+    the empty one. If not `by_etcd`, the release is so old that the compaction must end before it.
     """
     if not bump:
         return hash_of_keys(database)
