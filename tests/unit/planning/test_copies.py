@@ -94,6 +94,12 @@ def test_rejected_puts_in_a_wal_count_only_if_the_logs_cannot_be_compared():
     assert fates(serving("a", "pqr", first=3), stopped)[1] is DIFFERS
 
 
+def test_two_copies_with_one_name_each_have_their_own_fate():
+    behind, forked = member("c", "pq"), member("c", "pX")
+    forked = replace(forked, place=replace(forked.place, data="/elsewhere"))
+    assert fates(serving("a", "pqr"), forked, behind)[1:] == [DIFFERS, CONTAINS]
+
+
 def test_members_that_are_only_behind_may_start():
     assert fates(member("a", "p"), member("b", "pqr"), member("c", "pqr")) == [CONTAINS] * 3
 

@@ -2,12 +2,13 @@
 
 from copy import replace
 
+from etcdpilot.libs.wal.summary import EntryMark
 from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
 from etcdpilot.model.lost_writes import Loss, LossKind
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import CopyKind
-from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, choose
@@ -17,16 +18,16 @@ from tests.unit.tables import cases
 HISTORY, LOSS = Topic.HISTORY, Topic.DATA_LOSS
 
 
-def data(name, revision, cluster_id="c1", **of_copy):
+def data(name, revision, cluster_id="c1", term=2, **of_copy):
     source = RestoreSource(name, name, 1, "", revision, None)
-    return salvaged(name, 2, revision, source, cluster_id, **of_copy)
+    return salvaged(name, term, revision, source, cluster_id, **of_copy)
 
 
 def read(*members, unreadable="", **more):
     logs = {each.name: LogEnd(2, each.salvaged.index, is_certain=True) for each in members}
     logs |= dict.fromkeys(unreadable, LogEnd())
     members = copies_of(*members, *more.get("backups", ())).only(members)
-    return SourceCandidates(members, logs, voters=dict.fromkeys("abc", tuple("abc")), **more)
+    return SourceCandidates(members, logs, voters="abc", **more)
 
 
 A = data("a", 10, samples={"backup": Relation.CONTAINS})
@@ -78,6 +79,48 @@ def test_the_source_and_its_question(candidates, wish, source, topic):
         decision = decision.with_file(FILE)
     assert (decision.source and decision.source.name) == source
     assert open_topic(decision.loss, NO_CONSENT) is topic
+
+
+SOUND, NEWER = data("a", 100), data("b", 150, is_exact=False)
+LATER_TERM = changed(data("a", 90), term=3, index=100)
+CUT_OFF = changed(data("b", 140, is_exact=False), index=150, uncommitted=1)
+
+
+@cases(
+    "members, best",
+    {
+        "gaps, but more writes": ((SOUND, changed(NEWER, lost=((10, 19),))), "b"),
+        "gaps, and no more writes": ((changed(NEWER, lost=((10, 59),)), SOUND), "a"),
+        "doubtful keys": ((SOUND, data("b", 100, doubtful=21)), "a"),
+        "a deposed leader with gaps": ((LATER_TERM, changed(CUT_OFF, lost=((10, 19),))), "a"),
+        "both have gaps": ((changed(LATER_TERM, is_exact=False), CUT_OFF), "a"),
+        "only its successor has gaps": (
+            (changed(LATER_TERM, is_exact=False), changed(CUT_OFF, is_exact=True)),
+            "a",
+        ),
+        "a guess has made more revisions": ((LATER_TERM, changed(CUT_OFF, term=3, index=100)), "a"),
+        "its successor has lost all": (
+            (changed(LATER_TERM, is_exact=False, lost=((2, 90),)), CUT_OFF),
+            "b",
+        ),
+        "a later term": ((data("a", 9, term=3), data("b", 20)), "a"),
+        "etcd 3.4 does not tell its term": ((data("a", 9, term=3), data("b", 20, term=0)), "b"),
+    },
+)
+def test_the_member_that_keeps_most_acknowledged_writes_is_chosen(members, best):
+    assert choose(read(*members), SourceWish()).chosen.name == best
+
+
+def test_gaps_and_lost_revisions_are_two_losses():
+    decision = choose(read(changed(NEWER, lost=((10, 19),))), SourceWish())
+    assert [loss.kind for loss in decision.lost] == [LossKind.REVISIONS, LossKind.GAPS]
+
+
+def test_members_that_still_run_are_rivals_if_the_later_term_lacks_committed_entries():
+    shorter = data("a", 10, term=3, log=RaftLog(3, 10, 10, {10: EntryMark(3, 1)}), runs=True)
+    longer = data("b", 20, log=RaftLog(2, 20, 20, {20: EntryMark(2, 2)}), runs=True)
+    candidates = replace(read(shorter, longer), logs={"a": LogEnd(3, 10), "b": LogEnd(2, 20)})
+    assert choose(candidates, SourceWish()).rivals == (shorter, longer)
 
 
 def missing(first, last, sentence="Writes are lost.", copy="b"):

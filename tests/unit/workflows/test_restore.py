@@ -31,10 +31,8 @@ from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.reports.copies import Salvaged
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.survivors import (
-    loses_least,
     losses,
     may_be_base,
-    most_advanced,
 )
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
@@ -484,28 +482,6 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     assert not any(each.failure for each in members)
 
 
-def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -> None:
-    sound = salvaged("a", 2, 100, replace(SOURCE, revision=100))
-    newer = salvaged("b", 2, 150, replace(SOURCE, revision=150), is_exact=False)
-    assert loses_least((sound, changed(newer, lost=((10, 19),)))).name == "b"
-    assert loses_least((changed(newer, lost=((10, 59),)), sound)).name == "a"
-    assert loses_least((sound, changed(sound, name="b", doubtful=21))).name == "a"
-    assert len(list(losses(changed(newer, lost=((10, 19),)), {}))) == 2
-
-
-def test_revisions_that_were_never_acknowledged_do_not_make_up_for_gaps() -> None:
-    sound = salvaged("a", 3, 100, replace(SOURCE, revision=90))
-    longer = replace(SOURCE, revision=140)
-    cut_off = salvaged("b", 2, 150, longer, is_exact=False, uncommitted=1)
-    assert loses_least((sound, changed(cut_off, lost=((10, 19),)))) is sound
-    assert loses_least((changed(sound, is_exact=False), cut_off)).name == "a"
-    assert (
-        loses_least((changed(sound, is_exact=False), changed(cut_off, is_exact=True))).name == "a"
-    )
-    assert loses_least((sound, changed(cut_off, term=3, index=100))) is sound
-    assert loses_least((changed(sound, is_exact=False, lost=((2, 90),)), cut_off)) is cut_off
-
-
 def test_an_unreadable_log_hides_no_write_if_those_of_a_majority_can_be_read() -> None:
     chosen, whole = salvaged("a", 2, 9, SOURCE), LogEnd(2, 9, True)
     logs = {"a": whole, "b": whole, "c": LogEnd()}
@@ -517,13 +493,6 @@ def test_entries_that_a_later_leader_may_have_replaced_are_no_base() -> None:
     cut_off = Salvaged(SOURCE, 2, 9, uncommitted=1)
     assert may_be_base(cut_off, LogEnd(2, 20)) and not may_be_base(cut_off, LogEnd(3, 20))
     assert may_be_base(replace(cut_off, uncommitted=0), LogEnd(3, 20))
-
-
-def test_survivors_are_compared_by_index_if_a_database_does_not_tell_its_term() -> None:
-    """As with etcd 3.4, if a log cannot be applied."""
-    old, new = salvaged("a", 3, 9, SOURCE), salvaged("b", 0, 20, SOURCE, runs=True)
-    assert most_advanced((old, new)) is new
-    assert most_advanced((old, changed(new, term=2))) is old
 
 
 async def test_leases_that_end_during_a_drill_are_not_missing(

@@ -12,8 +12,8 @@ from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.workflows.backup.cross_check import compare_writes
 from etcdpilot.workflows.backup.member_salvage import MemberSalvage
-from etcdpilot.workflows.backup.survivor_evidence import compare_writes
 from tests.unit.data_copies import salvaged
 
 

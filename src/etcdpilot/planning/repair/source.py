@@ -40,7 +40,7 @@ class SourceCandidates(Struct, frozen=True):
     backups: Sequence[DataCopy] = ()  # the stored copies that were read
     stored: Sequence[DataCopy] = ()  # all of them, the highest revision first
     logs_left_out: Mapping[str, LogEnd] = field(default_factory=dict)
-    voters: Mapping[str, Collection[str]] = field(default_factory=dict)  # "": without a member
+    voters: Collection[str] | None = ()  # None: only the members' data knows them
     v2_keys: Mapping[str, int] = field(default_factory=dict)
     served: Mapping[str, int] = field(default_factory=dict)  # revisions that clients have seen
     conflicts: Sequence[RecordConflict] = ()
@@ -51,6 +51,12 @@ class SourceCandidates(Struct, frozen=True):
         """Leave out the logs of members that have stored no write, whose terms mean nothing."""
         empty = {member.name for member in self.members if member.has_no_write}
         return {name: log for name, log in self.logs.items() if name not in empty}
+
+    def voters_by(self, member: DataCopy | None) -> Collection[str]:
+        """Name the voters of the cluster of this member."""
+        if self.voters is not None or member is None:
+            return self.voters or ()
+        return {x.name or f"{x.id:x}" for x in member.salvaged.members if not x.is_learner}
 
 
 class SourceWish(Struct, frozen=True):
@@ -87,11 +93,6 @@ class SourceDecision(Struct, frozen=True):
         """Return what this decision gives up, for the gate to compare with the consent."""
         others = tuple(each for each in self.given_up if not each.has_no_write)
         return PlannedLoss(not self.rivals, others, (*self.lost, *self.doubts, *self.v2_lost))
-
-    @property
-    def gives_up(self) -> bool:
-        """Tell whether this decision loses writes, or abandons another history that has some."""
-        return bool(self.loss.others or self.loss.writes)
 
     def with_file(self, file: RestoreSource) -> SourceDecision:
         """Return this decision with the user's snapshot file as its source, and the resulting loss.
@@ -235,8 +236,7 @@ def losses_in_logs(
     if wish.member and wish.covers_logs:
         counting = (chosen.name, *wish.newer)
         return losses(chosen, {name: log for name, log in logs.items() if name in counting})
-    owner = decision.member.name if decision.member else ""
-    return losses(chosen, logs, read.voters.get(owner, ()))
+    return losses(chosen, logs, read.voters_by(decision.member))
 
 
 def is_hidden_from(copies: Copies, best: DataCopy, member: DataCopy) -> bool:
@@ -308,8 +308,7 @@ def unread_copies(
 
     None can if the WALs of a majority were read to their ends: these have every acknowledged write.
     """
-    owner = decision.member.name if decision.member else ""
-    voters = read.voters.get(owner, ())
+    voters = read.voters_by(decision.member)
     if decision.history or has_majority({**read.written_logs, **read.logs_left_out}, voters):
         return
     revision = chosen.salvaged.revision

@@ -21,11 +21,19 @@ from etcdpilot.libs.salvage.common_tables import differing_entries
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions, records
 from etcdpilot.libs.snapshot.records import key_value, revision_of
-from etcdpilot.libs.snapshot.samples import newest_writes
+from etcdpilot.libs.snapshot.samples import (
+    counterparts_in,
+    has_last_change,
+    has_other_past,
+    have_diverged,
+    newest_writes,
+)
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.record_conflicts import RecordConflict
-from etcdpilot.model.reports.copies import NO_COPIES, DataCopy
+from etcdpilot.model.reports.copies import NO_COPIES, CopyKind, DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.restore_record import RestoreSource
 
 
@@ -211,3 +219,33 @@ def with_unchecked_values(member: DataCopy, confirmed: int) -> DataCopy:
     if confirmed > 1:
         unchecked = f"{start}. Another copy confirms them only up to revision {confirmed}."
     return member.with_snapshot(source=replace(member.salvaged.source, unchecked=unchecked))
+
+
+def compare_writes(kept: DataCopy, other: DataCopy) -> Relation:
+    """Tell whether `kept` contains the newest writes of `other`, differs, or cannot show either.
+
+    The result is UNKNOWN if `kept` is inexact or has gaps, because it cannot show that a write is
+    missing. If a backup or a recording is involved, older users and roles in `kept` can differ too:
+    they have no revision of the keys, and recorded changes may lack their last edits.
+    """
+    is_stored = not kept.kind.has_log
+    if not (other.salvaged.writes or is_stored) or not kept.salvaged.is_exact or kept.salvaged.lost:
+        return Relation.UNKNOWN
+    has_last = None
+    with (
+        BoltFile.open(Path(kept.salvaged.source.path)) as kept_database,
+        BoltFile.open(Path(other.salvaged.source.path)) as other_database,
+    ):
+        pairs = counterparts_in(kept_database, other.salvaged.writes, reads_all=is_stored)
+        is_found = bool(pairs) and pairs[0][1] == other.salvaged.writes[0]
+        if other.salvaged.is_exact and not other.salvaged.uncommitted:
+            has_last = has_last_change(kept_database, other_database)
+            if has_last is None and has_other_past(kept_database, other_database):
+                return Relation.DIFFERS
+            is_found = has_last is True
+        kept_auth = max(1, read_tables(kept_database).auth_revision)
+        other_auth = max(1, read_tables(other_database).auth_revision)
+    lacks_users = kept_auth < other_auth and (is_stored or other.kind is CopyKind.BACKUP)
+    if have_diverged(pairs) or has_last is False or lacks_users:
+        return Relation.DIFFERS
+    return Relation.CONTAINS if is_found else Relation.UNKNOWN

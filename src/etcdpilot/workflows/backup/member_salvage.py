@@ -7,8 +7,10 @@ import shutil
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from copy import replace
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+
+from msgspec import Struct
 
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, within
 from etcdpilot.drivers.interface import Driver
@@ -45,11 +47,28 @@ from etcdpilot.observing.starts.failed_starts import damage_of, examine, start_d
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import recovery_folder
 from etcdpilot.workflows.backup.earlier_reading import EarlierReading
-from etcdpilot.workflows.backup.survivor_evidence import OldCluster, lost_revisions
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
 
 type Tell = Callable[[str], None]  # takes a line of progress
+
+
+class OldCluster(Struct, frozen=True):
+    """Identifies the cluster that is recovered, by its IDs in hex and the names of its voters."""
+
+    id: str = ""
+    member_ids: frozenset[str] = frozenset()
+    voters: frozenset[str] = frozenset()
+
+    def may_own(self, result: Salvage) -> bool:
+        """Tell whether salvaged data may be of this cluster. In doubt, it may.
+
+        Without the beginning of its WAL, only the member list tells whose data it is.
+        """
+        if result.cluster_id and self.id:
+            return as_hex(result.cluster_id) == self.id
+        listed = {as_hex(each.id) for each in result.members}
+        return not (listed and self.member_ids) or bool(listed & self.member_ids)
 
 
 @dataclass(frozen=True)
@@ -79,6 +98,8 @@ class MemberSalvage:
     earlier: EarlierReading | None = None
 
     best: DataCopy | None = None
+    examination: asyncio.Task[tuple[str, ...]] = field(init=False)  # for damage, on its own host
+    fetched: asyncio.Task[Path] = field(init=False)
 
     # What its files show.
     folder: Path | None = None  # their copy on this machine
@@ -333,3 +354,15 @@ class MemberSalvage:
         except OSError:  # as without that file, the keys decide
             return
         self.best = replace(copy, log=replace(copy.log, marks={**older.marks, **copy.log.marks}))
+
+
+def lost_revisions(result: Salvage) -> tuple[tuple[int, int], ...]:
+    """Return the ranges of revisions that salvaged data lacks, up to its own last revision.
+
+    Later losses show in the comparison with the logs.
+    """
+    ranges = []
+    for gap in result.lost:
+        if gap.first <= result.revision:
+            ranges.append((gap.first, min(gap.last or result.revision, result.revision)))
+    return tuple(ranges)

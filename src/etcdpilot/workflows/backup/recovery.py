@@ -63,7 +63,7 @@ from etcdpilot.workflows.backup.losses import (
     start_survey,
     way_to_restore,
 )
-from etcdpilot.workflows.backup.member_salvage import MemberSalvage, SalvageTerms, Tell
+from etcdpilot.workflows.backup.member_salvage import MemberSalvage, OldCluster, SalvageTerms, Tell
 from etcdpilot.workflows.backup.recovery_refusals import (
     choice_refusal,
     loss_refusal,
@@ -77,7 +77,6 @@ from etcdpilot.workflows.backup.restore_plans import (
 )
 from etcdpilot.workflows.backup.restored_auth import unless_opened
 from etcdpilot.workflows.backup.source_choice import ChosenSource, choose_source
-from etcdpilot.workflows.backup.survivor_evidence import OldCluster
 from etcdpilot.workflows.backup.survivors import (
     SalvagedCopies,
     SalvageRequest,
@@ -202,6 +201,7 @@ class QuorumRecovery:
         needed, or its loss lacks consent. `earlier` is a choice that newer writes have overtaken.
         """
         logs = earlier.old_logs if earlier else None
+        self.chosen = None
         self.needs_copies = begun(context.state) is not None
         await include_returned_hosts(context)
         inputs = await restore_plans.observe_cluster(context)
@@ -531,8 +531,7 @@ def with_earlier_attempt(read: SalvagedCopies, earlier: RestoreSource | None) ->
     if name in (*read.logs, *read.stores.copies) or not Path(earlier.path).exists():
         return read
     copy = DataCopy(name, "", snapshot=Salvaged(earlier, logs.used.term, logs.used.index))
-    voters = {**read.voters, name: read.terms.old.voters}
-    return replace(read, members=read.members.only((*read.members, copy)), voters=voters)
+    return replace(read, members=read.members.only((*read.members, copy)))
 
 
 def set_aside_path(state: StateFolder, copy: DataCopy) -> Path:

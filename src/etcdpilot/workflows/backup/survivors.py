@@ -45,9 +45,8 @@ from etcdpilot.planning.repair.source import SourceCandidates
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, last_restore, recovery_folder
 from etcdpilot.state.store_patience import store_patience
-from etcdpilot.workflows.backup.cross_check import CrossCheck
+from etcdpilot.workflows.backup.cross_check import CrossCheck, compare_writes
 from etcdpilot.workflows.backup.member_salvage import TERMS, MemberSalvage, SalvageTerms, Tell
-from etcdpilot.workflows.backup.survivor_evidence import compare_writes
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.stored_copies import add_file
 
@@ -137,7 +136,7 @@ async def salvage_copies(request: SalvageRequest) -> SalvagedCopies:
         backups,
         stores.ranked(),
         await logs_left_out(request),
-        {"": request.terms.old.voters} | {member.name: voters_of(member) for member in members},
+        None if any(member.earlier for member in members) else request.terms.old.voters,
         {member.name: member.v2_keys for member in members if member.v2_keys is not None},
         conflicts=conflicts,
         unread=unread_copies(stores),
@@ -327,14 +326,6 @@ async def logs_left_out(request: SalvageRequest) -> dict[str, LogEnd]:
         except EtcdpilotError as error:
             request.tell(f"the log of {name} cannot be read: {error.what}")
     return logs
-
-
-def voters_of(member: MemberSalvage) -> frozenset[str]:
-    """Name the voters of a member's cluster. A rebuild in place knows them only from its data."""
-    if not (member.earlier and member.best):
-        return member.terms.old.voters
-    voters = (each for each in member.best.salvaged.members if not each.is_learner)
-    return frozenset(each.name or f"{each.id:x}" for each in voters)
 
 
 def unread_copies(stores: Inventory) -> list[DataCopy]:

@@ -19,8 +19,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.losses import CopyOrigin, DataTrouble, LossReport
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
-from etcdpilot.model.reports.copies import CopyContent, CopyKind, CopyStorage, DataCopy
 from etcdpilot.model.reports.histories import sides_of, worth_offering
+from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import copy_of_source, restore_command_for, start_survey
@@ -225,11 +225,8 @@ def add_plain_file(survey: LossSurvey, name: str) -> None:
     Any other, such as an encrypted or stored backup, is skipped: only the plan reads it.
     """
     with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
-        written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
-        content = CopyContent(read_revisions(database).current)
-        storage = CopyStorage(written, is_time_of_file=True, reference=name)
-        copy = DataCopy(name, "", kind=CopyKind.BACKUP, content=content, storage=storage)
-        survey.add_snapshot(copy, Path(name))
+        source = RestoreSource(name, name, 0, "", read_revisions(database).current, None)
+        survey.add_snapshot(copy_of_source(source, None), Path(name))
 
 
 def restores_backup(repair: Repair) -> bool:

@@ -76,7 +76,7 @@ class Disks:
             members,
             logs | dict(self.logs),
             stored=self.stored,
-            voters={each.name: [entry.name for entry in listed] for each in members},
+            voters=None,
             v2_keys={"m1": self.v2_keys},
             terms=request.terms,
             stores=Inventory(copies={each.name: each for each in self.stored}),
