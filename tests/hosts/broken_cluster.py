@@ -1,5 +1,7 @@
 """A cluster that was built by hand, for tests of `repair --host`."""
 
+import re
+import shlex
 from copy import replace
 
 from lab.hosts.installations.foreign_layouts import DEBIAN
@@ -29,12 +31,20 @@ class Broken(Tutorial):
         print(done.stdout, done.stderr)
         return done.stdout + done.stderr
 
-    def assert_whole(self, *, adopted):
+    def assert_whole(self):
         self.check_health(*selecting(self.hosts))
         kept = self.json_output("kv", "get", "/kept/", "--prefix", *selecting(self.hosts[-1:]))
         assert len(kept["kvs"]) == KEYS
-        places = self.folder.glob("state/etcdpilot/adopted/*")
-        assert any(not (each / "only-described").exists() for each in places) == adopted
+        assert not any(self.folder.glob("state/**/cluster.yaml"))
+
+    def adopt_as_advised(self, said):
+        """Run `adopt` and the commands after it, as `repair` has printed them."""
+        lines = re.findall(r"(?m)^ +etcdpilot (.*)$", said[said.rindex("  etcdpilot adopt ") - 2 :])
+        adopting, redirection = lines[0].split(" > ")
+        assert redirection == self.file.name
+        self.write(self.run(*shlex.split(adopting)).stdout)
+        for line in lines[1:]:
+            self.run(*shlex.split(line), "--yes")
 
     def restart_after(self, script, *hosts):
         self.stop(*hosts)

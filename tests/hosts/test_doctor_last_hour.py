@@ -77,7 +77,7 @@ def test_a_misspelled_peer_variable_of_two_members_is_no_firewall(site):
     site.restart_after(f"sed -i s/LISTEN_PEER_URLS/LISTEN_PEER_URL/ {SETTINGS}", *site.hosts[1:])
     until(lambda: all(each.runs("etcd") for each in site.hosts), 30)
     assert "CLU-011" not in site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -90,7 +90,7 @@ def test_a_suspended_majority_is_named_and_restarted(site, verb):
     assert "its process is suspended" in site.repair()
     assert all("status=9/KILL" in host.journal("etcd") for host in site.hosts[1:])
     assert all(OWN_KILL in host.journal("etcd") for host in site.hosts[1:])
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long

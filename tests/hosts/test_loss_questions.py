@@ -27,4 +27,4 @@ def test_renamed_data_of_other_peoples_units_is_offered(three_hosts, tmp_path):
     said = site.repair(code=3)
     name = re.search(r"--rebuild --backup (\S+member\.bak)", said)[1]
     site.repair("--rebuild", "--backup", name, "--accept-data-loss")
-    site.assert_whole(adopted=False)
+    site.assert_whole()

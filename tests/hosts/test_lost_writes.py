@@ -31,7 +31,7 @@ def test_an_empty_start_is_an_error_until_it_is_accepted_or_undone(three_hosts, 
     site.run(
         *shlex.split(re.search(r"repair .*--rebuild .*", said)[0]), "--yes", "--accept-data-loss"
     )
-    site.assert_whole(adopted=False)
+    site.assert_whole()
     site.run("doctor", *hosts)
 
     start_empty(site, "member.old")

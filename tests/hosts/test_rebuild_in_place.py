@@ -57,7 +57,7 @@ def test_a_lost_member_and_a_lost_majority_leave_the_installation_alone(
     site.repair()
     lose_data(site, *site.hosts[1:])
     site.repair("--rebuild")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
     assert installations() == before
 
 
@@ -68,6 +68,8 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
         host.power_cut()
     assert "rebuilt without etcd-2 and etcd-3" in site.repair(*LOST, code=1)
     assert site.etcdctl("put new x")
+    file = site.folder / "adopted.yaml"
+    file.write_text(site.run("adopt", site.hosts[0].address).stdout)
     for host in gone:
         host.start_booting()  # alone, its etcd would hold up the boot until it has a quorum
     for host in gone:
@@ -75,7 +77,6 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
     site.start(*gone)
     until(lambda: site.etcdctl("put late x" if has_late_write else "get a", at=gone[0]), 90)
 
-    (file,) = site.folder.glob("state/**/cluster.yaml")
     for cluster in (selecting(site.hosts), selecting(site.hosts[:1]), ("-f", str(file))):
         found = problems(site.run("doctor", *cluster, "-o", "json", code=1).stdout)
         # With a cluster file, the choice between separate histories comes first.
@@ -89,7 +90,7 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
     else:
         site.run("repair", "--yes", *selecting(site.hosts[:1]))
     assert site.etcdctl("get new | grep -qx x", at=gone[1])
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 def test_one_host_leads_to_the_others_and_v2_keys_can_be_written_back(site):
@@ -103,7 +104,7 @@ def test_one_host_leads_to_the_others_and_v2_keys_can_be_written_back(site):
     report = json.loads(site.run(*words, "--accept-data-loss", "-o", "json").stdout)
     site.run(*report["afterwards"][0]["commands"][0]["argv"][1:])
     assert first.output_of(v2 + "get /old").strip() == "kept"
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @pytest.mark.parametrize("moment", ["after:4", "after:6", "after:8", "after:9+0.1", "after:12"])
@@ -115,7 +116,7 @@ def test_a_killed_rebuild_is_finished_also_after_a_reboot(site, moment):
     site.hosts[0].power_on()
     site.expire_locks()
     site.repair("--rebuild")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 def test_a_killed_rebuild_is_not_finished_against_another_choice(site):
@@ -145,7 +146,7 @@ def test_a_killed_rejoin_is_finished_up_to_its_promotion(site, moment):
     site.start(site.hosts[2])
     site.repair()
     assert site.etcdctl("member list | grep -c 'false$' | grep -qx 3")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 def test_emptied_members_that_tried_to_start_are_no_further_loss(site):
@@ -153,14 +154,14 @@ def test_emptied_members_that_tried_to_start_are_no_further_loss(site):
     site.restart_after(WIPE, *lost)
     site.wait_for_failure(*lost)
     site.repair("--rebuild")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 def test_a_survivor_whose_files_were_deleted_gives_a_snapshot(site):
     lose_data(site, *site.hosts[1:])
     site.hosts[0].run(f"rm {USUAL.data}/member/snap/db {USUAL.data}/member/wal/*.wal")
     assert "-rescued" in site.repair("--rebuild", "--accept-data-loss")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 def test_lost_members_get_new_hosts_while_the_survivor_keeps_its_unit(five_hosts, tmp_path):
@@ -168,10 +169,11 @@ def test_lost_members_get_new_hosts_while_the_survivor_keeps_its_unit(five_hosts
     survivor, new = site.hosts[0], five_hosts.hosts[3:]
     for host in site.hosts[1:]:
         host.power_cut()
-    site.repair(*LOST, *(word for host in new for word in ("--new-host", host.address)))
+    said = site.repair(*LOST, "--new-host", *(host.address for host in new), code=1)
+    site.adopt_as_advised(said)
     assert USUAL.unit.endswith(survivor.show("etcd", "FragmentPath"))
     site.hosts = [survivor, *new]
-    site.assert_whole(adopted=True)
+    site.assert_whole()
 
 
 def test_the_printed_steps_rebuild_a_member_under_nohup(three_hosts, tmp_path):
@@ -193,4 +195,4 @@ def test_the_printed_steps_rebuild_a_member_under_nohup(three_hosts, tmp_path):
     script.write_text(script.read_text().replace(old, new))
     site.start(lost)
     until(lambda: "2 of 2 voters" in site.run(*add, "--yes", code=None).stdout, 180)
-    site.assert_whole(adopted=False)
+    site.assert_whole()

@@ -6,16 +6,17 @@ import re
 import pytest
 
 from lab.generators.broken.certificates import ca_pem, key_pem, leaf_pem
-from lab.hosts.installations.foreign_layouts import ALLBLUE, FORMING, Layout, listening
+from lab.hosts.installations.foreign_layouts import ALLBLUE, ETCDADM, FORMING, Layout, listening
 from lab.hosts.installations.own_cluster import ETCD, Site
 from lab.hosts.kubernetes.cluster import install_etcdpilot
 from lab.support.extent import only_long
 from lab.support.programs import run
 from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD as RELEASES
-from tests.hosts.broken_cluster import USUAL, WIPE, Broken
+from tests.hosts.broken_cluster import USUAL, WIPE, Broken, files_of
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
+from tests.support.redating import redated
 from tests.support.stable_screens import height_of_doctor, stable
 from tests.support.terminal_session import TerminalSession
 from tests.support.transcripts import compare_with_stored
@@ -56,7 +57,7 @@ def test_a_typo_in_a_unit_is_corrected_as_the_guide_prints_it(three_hosts, tmp_p
     terminal.type(f"etcdpilot repair --host {hosts}", "y")
 
     assert host.read(unit) == correct
-    site.assert_whole(adopted=False)
+    site.assert_whole()
     usual = {each.address: f"10.0.1.{10 + place}" for place, each in enumerate(site.hosts)}
     assert height_of_doctor(terminal.text, usual) <= 24
     transcript = stable(terminal.text, usual | {str(site.lab.home): "/home/ops"})
@@ -86,7 +87,7 @@ def test_an_option_that_is_both_flag_and_variable_is_corrected_in_place(site):
     site.restart_after(f"sed -i 's/$DAEMON_ARGS/--name=${{ETCD_NAME}}/' {USUAL.unit}")
     site.wait_for_failure()
     site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -99,7 +100,7 @@ def test_damage_that_only_a_start_shows_is_named_and_leads_to_a_rejoin(site):
     host.run(f"touch /tmp/armed; chown --reference={database} /tmp/armed; systemctl daemon-reload")
     said = site.repair("--accept-data-loss")
     assert "etcd-2 did not start" in said and "its database is damaged" in said
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -117,7 +118,7 @@ def test_root_on_the_host_of_a_stopped_member_needs_no_option(site):
     install_etcdpilot(host)
     site.stop(host)
     host.run("etcdpilot repair --yes", timeout=300)
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -154,7 +155,7 @@ def test_all_members_have_new_addresses(site):
     advice = site.repair("--accept-guess", code=3).splitlines()[-1].split()
     assert "--rebuild" in advice
     site.run(*advice[1:])
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -165,7 +166,7 @@ def test_a_quota_flag_is_ignored_because_of_a_configuration_file(site):
     assert not all(site.etcdctl(f"put /large/{number} < /root/value") for number in range(30))
     site.repair("--accept-guess")
     assert all("67108864" in host.read("/etc/etcd.yml") for host in site.hosts)
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -177,7 +178,7 @@ def test_a_package_has_started_three_clusters(site):
     assert not any(site.folder.glob("state/**/cluster.yaml"))
     output = site.repair("--member", "etcd-2")
     assert all(host.address in output.partition("Old files:")[2] for host in site.hosts)
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -191,13 +192,11 @@ def test_an_older_binary_was_installed(site):
         host.put(RELEASES["3.4.23"].directory / "etcd", USUAL.program, 0o755)
     site.start()
     site.wait_for_failure()
-    site.repair("--dry-run", code=1)
-    assert not (site.folder / "state").exists()
-    site.repair()
-    site.assert_whole(adopted=True)
-
-    site.stop(site.hosts[0])
-    assert "An earlier repair has adopted" in site.repair()
+    files = [files_of(host) for host in site.hosts]
+    said = site.repair(code=1)
+    assert [files_of(host) for host in site.hosts] == files
+    site.adopt_as_advised(said)
+    site.assert_whole()
 
 
 def let_the_third_lead(site):
@@ -230,7 +229,7 @@ def test_a_snapshot_was_restored_on_one_member(site, has_new_leader):
     else:
         until(lambda: "panic" in host.journal("etcd"), 60)
         site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()
     site.run("kv", "get", "later", *selecting([host]))
 
 
@@ -240,7 +239,7 @@ def test_the_start_takes_longer_than_systemd_allows(site):
     site.restart_after(f"sed -i '/^Type=/a TimeoutStartSec=10ms' {USUAL.unit}", host)
     site.wait_for_failure(host)
     site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -249,7 +248,44 @@ def test_all_certificates_have_expired(three_hosts, tmp_path):
     site.expire()
     site.restart_after(":")
     site.repair()
-    site.assert_whole(adopted=True)
+    site.assert_whole()
+
+
+@only_long
+@pytest.mark.parametrize("has_ca_expired", [False, True])
+def test_certificates_expire_while_the_members_keep_their_connections(
+    three_hosts, tmp_path, has_ca_expired
+):
+    """Only an expired CA needs a restart. The key of the CA is on no host."""
+    site = Broken(three_hosts, tmp_path, ETCDADM)
+    authority, key_path = ETCDADM.authority
+    key, seconds = site.hosts[0].read(key_path), 30
+    (tmp_path / "ca.key").write_text(key)
+    paths = [authority] if has_ca_expired else [path for path, _ in ETCDADM.certificates]
+    site.stop()
+    for host in site.hosts:
+        host.run(f"rm {key_path}")
+        for file in (host.root / path.lstrip("/") for path in paths):
+            file.write_bytes(redated(file.read_bytes(), key.encode(), seconds / 86400))
+    site.start()
+    until(lambda: site.etcdctl("put before expiry"), seconds)
+    until(lambda: not site.etcdctl("get before"), 2 * seconds)
+    processes = [host.show("etcd", "MainPID") for host in site.hosts]
+    said = site.repair(code=1)
+    assert "--ca-key FILE" in said and "etcdpilot adopt" in said
+    site.repair("--ca-key", str(tmp_path / "ca.key"))
+    site.assert_whole()
+    kept = [host.show("etcd", "MainPID") in processes for host in site.hosts]
+    assert kept == [not has_ca_expired] * 3
+
+
+@only_long
+def test_without_the_key_of_the_ca_the_advised_adoption_makes_a_new_one(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, ETCDADM)
+    site.expire()
+    site.restart_after(f"rm {ETCDADM.authority[1]}")
+    site.adopt_as_advised(site.repair(code=1))
+    assert site.is_repaired()
 
 
 @only_long
@@ -269,7 +305,7 @@ def test_a_member_that_differs_from_two_that_agree_rejoins_in_place(site, has_al
     assert "--member etcd-1" in site.repair(code=3)
     site.repair("--member", "etcd-1")
     assert site.etcdctl("get setting | grep -qx GOODVALUE", at=site.hosts[2])
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -281,7 +317,7 @@ def test_a_member_loses_its_data_during_the_alarm_nospace(site):
     site.stop(site.hosts[2])
     site.hosts[2].run(WIPE)
     assert "but failed" not in site.repair("--delete-history")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -290,7 +326,7 @@ def test_the_empty_wal_of_a_failed_start_is_no_loss(site):
     site.restart_after(f"{WIPE}; echo ETCD_INITIAL_CLUSTER_STATE=existing >>{SETTINGS}", host)
     until(lambda: "lastIndex(0)" in host.journal("etcd"), 60)
     site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -312,7 +348,7 @@ def test_all_members_were_switched_to_https_at_once(site):
     site.stop()  # as systemd does after 90 seconds
     site.repair()
     assert not any("http:" in host.read(SETTINGS) for host in site.hosts)
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -341,7 +377,7 @@ def test_most_hosts_are_gone(site):
     assert "--lost etcd-2 --lost etcd-3" in site.repair("--accept-data-loss", code=3)
     site.repair("--lost", "etcd-2", "--lost", "etcd-3", code=1)  # they need new hosts
     site.hosts = site.hosts[:1]
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -352,7 +388,7 @@ def test_all_data_is_lost_and_a_backup_is_given(site):
         host.run(WIPE)
     assert "--accept-data-loss" in site.repair("--backup", "FILE", code=3)
     site.repair("--backup", "FILE", "--accept-data-loss")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -366,7 +402,7 @@ def test_yes_does_not_start_the_only_copy_beside_a_majority_that_began_again(sit
     site.wait_for_failure(only)
     assert "What was changed" not in site.repair(code=3)
     assert "- ETCD_ELECTION_TIMEOUT=1" in site.repair("--member", "etcd-1", "--accept-guess")
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long
@@ -395,7 +431,7 @@ def test_yes_writes_nothing_before_a_history_is_chosen(site):
     site.repair("--member", "etcd-2")
     site.stop(host)
     site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()
 
 
 @only_long

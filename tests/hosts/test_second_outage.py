@@ -23,7 +23,7 @@ def test_a_cluster_keeps_its_keys_through_one_outage_after_another(three_hosts, 
     heal_deleted_databases_in_turn(site)
     empty_a_repaired_member_and_a_second_one(site)
     let_emptied_members_found_a_cluster(site)
-    site.assert_whole(adopted=False)
+    site.assert_whole()
     for key in (*NAMES, "between"):
         assert site.etcdctl(f"get {key} | grep -qx x"), key
 

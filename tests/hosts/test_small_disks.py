@@ -97,5 +97,5 @@ def test_units_of_others_get_room_for_a_rejoin_and_a_rebuild(three_hosts, tmp_pa
     assert pid(host) == before
     prune_as_printed(site, refused)
     assert "DATA-012" in site.repair("--rebuild", "--accept-data-loss", code=1)
-    site.assert_whole(adopted=False)
+    site.assert_whole()
     assert has_both_segments(host, data)

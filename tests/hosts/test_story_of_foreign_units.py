@@ -14,6 +14,7 @@ from tests.hosts.broken_cluster import files_of
 from tests.hosts.host_option import problems
 from tests.hosts.story import Ledger, Reader
 from tests.hosts.tutorial_cluster import Tutorial
+from tests.support.redating import redated
 from tests.support.way_back import HEADING, WITH_LOSS, printed_way_back
 
 CLIENTS = ("Requires", "BindsTo")  # units that depend on etcd in these ways
@@ -26,7 +27,14 @@ def test_a_cluster_of_others_keeps_its_writes_through_two_outages(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
     reader, ledger = build_with_another_tool(three_hosts, tmp_path)
-    for stage in (examine_the_sound_cluster, lose_a_member, lose_the_majority, regret):
+    stages = (
+        examine_the_sound_cluster,
+        lose_a_member,
+        lose_the_majority,
+        regret,
+        let_the_ca_expire,
+    )
+    for stage in stages:
         stage(reader, ledger)
         ledger.check(stage.__name__)
 
@@ -87,11 +95,7 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
     assert [survivor.show(each, "ActiveState") for each in CLIENTS] == ["active"] * 2
     survivor.run(f"systemctl stop {' '.join(CLIENTS)}")
     assert [files_of(host) for host in ledger.hosts] == files
-    (cluster_file,) = adoptions(reader)
-    assert not any(
-        "PRIVATE" in x.read_text() for x in cluster_file.parent.rglob("*") if x.is_file()
-    )
-    reader.site.check_health("-f", str(cluster_file))
+    assert adoptions(reader) == []
     reader.follow(*DOCTOR)
 
 
@@ -109,6 +113,31 @@ def regret(reader: Reader, ledger: Ledger) -> None:
     assert [files_of(host) for host in ledger.hosts] == files
 
 
+def let_the_ca_expire(reader: Reader, ledger: Ledger) -> None:
+    """Only one host has its key. The ledger's client keeps its certificate, and gets the new CA."""
+    first, (authority, key_path) = ledger.hosts[0], ETCDADM.authority
+    key, renewed = first.read(key_path).encode(), (authority, ETCDADM.certificates[1][0])
+    for host in ledger.hosts:
+        host.run("systemctl kill -s KILL etcd; systemctl stop etcd")
+        for file in (host.root / path.lstrip("/") for path in renewed):
+            file.write_bytes(redated(file.read_bytes(), key, -1))
+        if host is not first:
+            host.run(f"rm {key_path}")
+    for host in ledger.hosts:
+        host.run("systemctl start --no-block etcd")
+
+    def other_files() -> list[str]:
+        lines = (line for host in ledger.hosts for line in files_of(host).splitlines())
+        return [line for line in lines if line.split()[0] not in renewed and ".aside-" not in line]
+
+    before = other_files()
+    said = " ".join(reader.follow(*REPAIR).split())
+    assert "each client needs the new ca.crt" in said and f"{authority} on {first.address}" in said
+    assert other_files() == before and adoptions(reader) == []
+    assert len({host.read(authority) for host in ledger.hosts}) == 1
+    (ledger.certificates / "ca.crt").write_text(first.read(authority))
+
+
 def lose_data(host: Host) -> None:
     host.run(f"systemctl kill -s KILL etcd; systemctl stop etcd; rm -r {ETCDADM.data}/member")
 
@@ -120,5 +149,4 @@ def rules_of_problems(reader: Reader) -> list[str]:
 
 
 def adoptions(reader: Reader) -> list[Path]:
-    place = reader.guide("recover/repair").command("~/.local/state").removeprefix("~/")
-    return list((reader.site.lab.home / place).glob("*/cluster.yaml"))
+    return list(reader.site.lab.home.glob(".local/state/etcdpilot/adopted/*/cluster.yaml"))

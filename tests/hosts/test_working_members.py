@@ -69,4 +69,4 @@ def test_repair_restarts_no_member_that_could_not_reconnect(three_hosts, tmp_pat
         assert "would not reach its peers" in site.repair(code=None)
     assert first.show("etcd", "MainPID") == process
     site.repair()
-    site.assert_whole(adopted=False)
+    site.assert_whole()

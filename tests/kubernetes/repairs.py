@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import signal
 import subprocess
 from collections.abc import Iterable
@@ -32,21 +31,19 @@ def adopt(cluster: Kubeadm, folder: Path, nodes: Iterable[Host]) -> tuple[Site, 
 
 def repair(
     cluster: Kubeadm, folder: Path, nodes: Iterable[Host], *answers: str, killed_at: str = ""
-) -> tuple[Site, str]:
-    """Run `repair --host`. Return the place of the cluster file that it wrote, and its output."""
-    adopted = cluster.lab.home / ".local/state/etcdpilot/adopted"
-    shutil.rmtree(adopted, ignore_errors=True)  # other tests have changed the cluster since
+) -> str:
+    """Run `repair --host`. Return its output."""
     laptop = Site(cluster.lab, folder)
     hosts = ",".join(f"admin@{node.address}" for node in nodes)
-    words = ("repair", "--host", hosts, "--etcd-dir", str(cluster.etcd), "--yes", *answers)
+    words = ("repair", "--host", hosts, "--yes", *answers)
     if killed_at:
         done = kill_and_repeat(laptop, killed_at, *words)
     else:
         done = laptop.run(*words, code=None, timeout=2 * PATIENCE)
         assert done.returncode in (0, 1), done  # etcd's gateway may need two minutes more
     print(done.stdout, done.stderr)
-    (place,) = adopted.iterdir()
-    return Site(cluster.lab, place), done.stdout
+    assert "Cluster file" not in done.stdout
+    return done.stdout
 
 
 def kill_and_repeat(site: Site, moment: str, *words: str) -> subprocess.CompletedProcess[str]:

@@ -30,6 +30,7 @@ from tests.kubernetes.repairs import (
     config_maps,
     kill_and_repeat,
     let_all_expire,
+    manifests_of,
     repair,
 )
 from tests.support.redating import redated
@@ -139,17 +140,31 @@ def test_a_pod_that_crashes_on_its_wal_is_repaired_from_its_database(cluster: Ku
 
 
 @only_long
+def test_repair_puts_manifests_back(cluster: Kubeadm, tmp_path: Path) -> None:
+    node = cluster.first
+    before = manifests_of([node])
+    node.run("mv /etc/kubernetes/manifests/*.yaml /etc/kubernetes/")
+    until(lambda: not node.runs("etcd"), PATIENCE)
+    repair(cluster, tmp_path, [node])
+    assert manifests_of([node]) == before and "kube-root-ca.crt" in config_maps(node)
+
+
+@only_long
+@pytest.mark.parametrize("is_adopted", [False, True])
 def test_an_expired_ca_is_rescued_together_with_the_certificate_of_the_api_server(
-    cluster: Kubeadm, tmp_path: Path
+    cluster: Kubeadm, tmp_path: Path, is_adopted: bool
 ) -> None:
     node, pki = cluster.first, cluster.first.root / PKI
     key, serving = (pki / "etcd/ca.key").read_bytes(), pki / "apiserver.crt"
     serving.write_bytes(redated(serving.read_bytes(), (pki / "ca.key").read_bytes(), -1))
     let_all_expire([node], "etcd/ca.crt")
 
-    site, advice = adopt(cluster, tmp_path, [node])
-    assert "etcdpilot repair" in advice
-    kill_and_repeat(site, "after:6", "pki", "rescue", "--yes")
+    if is_adopted:
+        site, advice = adopt(cluster, tmp_path, [node])
+        assert "etcdpilot repair" in advice
+        kill_and_repeat(site, "after:6", "pki", "rescue", "--yes")
+    else:
+        assert "the new ca.crt" in repair(cluster, tmp_path, [node], killed_at="after:1")
 
     assert "kube-root-ca.crt" in config_maps(node) and (pki / "etcd/ca.key").read_bytes() == key
     assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")

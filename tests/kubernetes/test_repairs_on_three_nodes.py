@@ -106,11 +106,12 @@ def test_a_rescue_is_finished_after_all_certificates_have_expired(
     cluster.wait_for("create configmap before-expiry")
     let_all_expire(nodes)
 
-    site, _ = repair(cluster, tmp_path, nodes, killed_at="after:1+0.5")
+    repair(cluster, tmp_path, nodes, killed_at="after:1+0.5")
 
     for node in nodes:
         assert "before-expiry" in config_maps(node)
         assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")
+    site, _ = adopt(cluster, tmp_path, nodes)
     cluster.join(new)
     assert site.healthy() and members_of(site) == ["h1", "h2", "h3", "h4"]
     reset(cluster, new)
@@ -127,11 +128,11 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
         each.unplug()
 
     words = ("--host", f"admin@{node.address}", "--etcd-dir", str(cluster.etcd), "--yes")
-    home = {"XDG_STATE_HOME": str(tmp_path / "state")}  # without the adoptions of other tests
-    asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, env=home, timeout=PATIENCE)
+    asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, timeout=PATIENCE)
     lost = ("--lost", "h2", "--lost", "h3")
     assert "gone for good?" in asked.stderr and " ".join(lost) in asked.stderr
-    site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:10")
+    said = repair(cluster, tmp_path, [node], *lost, killed_at="after:10")
+    site, _ = adopt(cluster, tmp_path / "adopted", [node])
 
     assert "last" in config_maps(node)
     for line in (x for x in said.splitlines() if "delete node" in x):

@@ -227,13 +227,14 @@ def test_expired_certificates_are_rescued_with_their_names(
     before = names()
     let_all_expire([node])
 
-    site, _ = repair(cluster, tmp_path, [node])
+    repair(cluster, tmp_path, [node])
 
     assert "kube-root-ca.crt" in config_maps(node) and names() == before
     assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")
     # If etcd was not restarted, its gateway connects again after a pause of up to two minutes.
-    happens(lambda: not problems_in(site.json_output("doctor")), 150)
-    assert problems_in(site.json_output("doctor")) == []
+    laptop, doctor = Site(cluster.lab, tmp_path), ("doctor", "--host", f"admin@{node.address}")
+    happens(lambda: not problems_in(laptop.json_output(*doctor)), 150)
+    assert problems_in(laptop.json_output(*doctor)) == []
 
 
 def test_upkeep_renews_a_certificate_and_the_node_takes_backups(

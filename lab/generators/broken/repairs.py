@@ -132,7 +132,7 @@ def answer_to(output: str, case: Case, given: list[str]) -> list[str]:
 
 
 def options_of(case: Case) -> tuple[str, ...]:
-    """The hosts have no internet, so an adoption needs a directory with the binaries."""
+    """The hosts have no internet, so a lost binary must come from a directory."""
     return "--yes", "--etcd-dir", str(etcd_folder() / case.design.release)
 
 

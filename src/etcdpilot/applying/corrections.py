@@ -21,7 +21,12 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import MemberLocation, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import (
+    CorrectMembers,
+    EmptyMembers,
+    RecordCorrections,
+    RenewInPlace,
+)
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.state.given_up import note_place
@@ -32,7 +37,7 @@ STEADY_SECONDS = 4.0
 
 
 async def change_in_place(
-    step: RecordCorrections | EmptyMembers | CorrectMembers, context: StepContext
+    step: RecordCorrections | RenewInPlace | EmptyMembers | CorrectMembers, context: StepContext
 ) -> None:
     for correction in step.corrections:
         member = member_of(correction, context)
@@ -45,7 +50,12 @@ async def change_in_place(
                 await member.set_data_aside(correction)
                 kept = member.data_of(correction).aside(correction.stamp)
                 note_place(context.state, correction.name, kept, member.installed.name)
-            case CorrectMembers():
+            case RenewInPlace():
+                await member.make_edits(correction)
+                if correction.name not in step.to_restart:
+                    await member.finish()
+                    context.uncorrected.pop(correction.name)
+            case CorrectMembers() if not correction.renews:
                 await member.make_edits(correction)
                 if correction.rejoins:
                     await give_new_identity(correction, member, context)

@@ -43,7 +43,12 @@ from etcdpilot.model.steps.consumer_steps import (
     UpdateConsumer,
     UpdateKubeadm,
 )
-from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import (
+    CorrectMembers,
+    EmptyMembers,
+    RecordCorrections,
+    RenewInPlace,
+)
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
@@ -250,7 +255,7 @@ class StepExecutor(StepContext):
                 return self.restore_work(step)
             case _ if isinstance(step, SpaceStep):
                 return self.space_work(step)
-            case RecordCorrections() | EmptyMembers() | CorrectMembers():
+            case RecordCorrections() | RenewInPlace() | EmptyMembers() | CorrectMembers():
                 from etcdpilot.applying.corrections import change_in_place
 
                 return change_in_place(step, self)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from contextlib import nullcontext
 from copy import replace
 from typing import TYPE_CHECKING
 
@@ -58,7 +57,7 @@ def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | N
 )
 @click.option("--data-dir", type=FOLDER, help="Repair a stopped member's data directory in place.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
-@click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
+@click.option("--etcd-dir", type=FOLDER, help="Directory with etcd's binaries, if one is lost.")
 @click.option("--ca-key", type=PATH, help="The key of the cluster's CA, for new certificates.")
 @TOOLS_IMAGE
 @invocation.shared(invocation.ENDPOINTS)
@@ -85,7 +84,6 @@ def repair(
     began = time.monotonic()  # on a busy disk, these imports take seconds
     from etcdpilot.console.repair.screen import RepairScreen
     from etcdpilot.console.repair.terminal import RepairTerminal
-    from etcdpilot.files.scratch import scratch_folder
     from etcdpilot.libs.request_log import is_tracing
     from etcdpilot.workflows.context.kept_copies import names_kept_copy
     from etcdpilot.workflows.repair.interface import RepairRun
@@ -105,18 +103,17 @@ def repair(
     terminal = RepairTerminal(
         call, dry_run, screen=screen, data_dir=data_dir, wal_dir=wal_dir, tools_image=tools_image
     )
-    with scratch_folder() if dry_run else nullcontext() as scratch:
-        run = RepairRun(terminal, answers, adoption, backup, dry_run, scratch, tools_image)
-        run.restores = bool(backup and allowed["rebuild"] and names_kept_copy(backup))
-        report = run.report
-        try:
-            with screen.heartbeat.beating(began, err=call.wants_json), run.cleanup:
-                carry_out(run, terminal, member)
-        except BaseException as error:
-            if not (isinstance(error, EtcdpilotError) and (report.causes or report.given_up)):
-                terminal.show_interruption(report)
-                raise
-            report.error = error
+    run = RepairRun(terminal, answers, adoption, backup, dry_run, tools_image)
+    run.restores = bool(backup and allowed["rebuild"] and names_kept_copy(backup))
+    report = run.report
+    try:
+        with screen.heartbeat.beating(began, err=call.wants_json), run.cleanup:
+            carry_out(run, terminal, member)
+    except BaseException as error:
+        if not (isinstance(error, EtcdpilotError) and (report.causes or report.given_up)):
+            terminal.show_interruption(report)
+            raise
+        report.error = error
     terminal.show_summary(report)
     report.note_shown()
     if report.error is not None:
@@ -138,13 +135,12 @@ def answering_options(
 def adoption_options(
     call: invocation.Invocation, ca_key: str | None, etcd_dir: str | None
 ) -> AdoptionOptions:
-    """Collect what the repair needs if it has to adopt the cluster: logins, CA key and binaries."""
+    """Collect what a repair without a cluster file may need: logins, CA key and binaries."""
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
-    user, password = call.external.login()
     ssh = call.external.hosts
     options = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
-    return replace(options, user=user or "", password=password, etcd_dir=etcd_dir or "")
+    return replace(options, etcd_dir=etcd_dir or "")
 
 
 def carry_out(run: RepairRun, terminal: RepairTerminal, member: str | None) -> None:

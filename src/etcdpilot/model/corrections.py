@@ -9,11 +9,14 @@ from msgspec import Struct
 
 from etcdpilot.model.edits import (
     BinaryEdit,
+    CertificateEdit,
     EditTarget,
     FileEdit,
     Hunk,
+    KubeadmEdit,
     MemberEdit,
     Rejoin,
+    ServiceEdit,
     SetAside,
     SwapEdit,
     hunks_between,
@@ -59,6 +62,25 @@ class MemberCorrection(Struct, frozen=True):
     @property
     def rejoins(self) -> bool:
         return any(isinstance(each, Rejoin) for each in self.edits)
+
+    @property
+    def renews(self) -> bool:
+        """Tell whether it renews certificates. Then only a `ServiceEdit` starts the member."""
+        by_kubeadm = any(
+            isinstance(x, KubeadmEdit) and (x.renews or x.restarts) for x in self.edits
+        )
+        return by_kubeadm or any(isinstance(each, CertificateEdit) for each in self.edits)
+
+    @property
+    def renewed_authorities(self) -> tuple[str, ...]:
+        """Return the paths of the CAs that it signs again."""
+        return tuple(
+            x.path for x in self.edits if isinstance(x, CertificateEdit) and x.is_authority
+        )
+
+    @property
+    def asks_for_start(self) -> bool:
+        return any(isinstance(each, ServiceEdit) for each in self.edits)
 
     @property
     def must_work(self) -> bool:

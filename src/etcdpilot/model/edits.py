@@ -157,6 +157,19 @@ class FileEdit(Tagged, frozen=True):
         return {"kind": kind, **self.target.document, "path": self.path, "changes": changes}
 
 
+class CertificateEdit(FileEdit, frozen=True):
+    """Renews a certificate. etcd reads a leaf for each connection, but its CAs only at its start.
+
+    It implies no restart.
+    """
+
+    is_authority: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        return Remedy(f"Renew {self.path}{self.target.on_host}.")
+
+
 def split_lines(text: str) -> tuple[str, ...]:
     """Split at line feeds only, as editors number lines. The lines keep their ends."""
     return tuple(re.findall(r"[^\n]*\n|[^\n]+", text))
@@ -299,4 +312,40 @@ class SetAside(Tagged, frozen=True):
         return {"kind": "aside", **self.target.document, "paths": list(self.paths)}
 
 
-MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdit | SetAside
+class KubeadmEdit(Tagged, frozen=True):
+    """Lets kubeadm renew certificates on a member's node, and then starts its control plane.
+
+    It implies no restart of etcd.
+    """
+
+    target: EditTarget
+    directory: str = ""  # of the certificates
+    renews: tuple[str, ...] = ()  # as kubeadm names them
+    restarts: bool = False  # the control plane, which reads some of its files only at its start
+    is_guess: bool = False
+
+    @property
+    def wording(self) -> Remedy:
+        there = self.target.on_host
+        return Remedy(
+            f"Let kubeadm renew {', '.join(self.renews)}{there}." if self.renews else None,
+            f"Restart the control plane{there}." if self.restarts else None,
+            None if self.renews or self.restarts else f"Start the control plane{there}.",
+        )
+
+    @property
+    def document(self) -> dict[str, Any]:
+        return {"kind": "kubeadm", **self.target.document, "renews": list(self.renews)}
+
+
+MemberEdit = (
+    FileEdit
+    | CertificateEdit
+    | AccessEdit
+    | ServiceEdit
+    | Rejoin
+    | BinaryEdit
+    | SwapEdit
+    | SetAside
+    | KubeadmEdit
+)

@@ -88,7 +88,7 @@ class Means(Enum):
 
     PLAN = auto()  # one that can be tried beforehand
     DATA = auto()  # in the members' data, which must be read before there is a plan
-    ADOPTION = auto()
+    RENEWAL = auto()  # of certificates in place. No trial reads the key of their CA
     MORE_HOSTS = auto()  # a look at those that the user has not named
     TLS_CHANGE = auto()  # the others finish a change of `tls.mode`
 
@@ -133,7 +133,7 @@ class Repair(Struct, frozen=True):
 
     @classmethod
     def through(cls, means: Means, cause: Finding, purpose: str) -> Self:
-        """Make a repair without a command of its own, such as an adoption or a rebuild in place."""
+        """Make a repair without a command of its own, such as a rebuild in place."""
         return replace(cls.by(cause, REPAIR, purpose), means=means)
 
     @property
@@ -345,14 +345,14 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
 
     That is so if the finding has the code of the step's cause, advises the same command, or its
     edits or its rejoin are among the step's. It is never so if the finding names `repair` itself,
-    if the step lacks access to the hosts, or if it does more than the cure, as an adoption does.
+    if the step lacks access to the hosts, or if it does more than the cure, as a rebuild does.
     """
     if step is None or not is_repairable(step) or names_repair(finding.remedy):
         return False
     if isinstance(step, Repair) and step.command == REPAIR:
         is_only_the_cure = step.move.cure in (Cure.REMOVE, Cure.DISARM)
         if not is_only_the_cure:
-            return False  # such as an adoption, which changes more than the finding asks for
+            return False  # such as a rebuild, which changes more than the finding asks for
     if REPAIR_ON_HOSTS in step.remedy.commands:
         return False  # without the hosts, it can neither start nor replace a member
     if first_repair(finding.remedy) and agrees(finding.remedy, step):

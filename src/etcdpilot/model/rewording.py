@@ -20,14 +20,6 @@ INSTEAD = {
 }
 
 
-def advises_with_cluster(error: EtcdpilotError) -> bool:
-    """Tell whether the error advises a command that selects the cluster.
-
-    Such a command is printed with the cluster file, which must then not be deleted.
-    """
-    return any(each.selects for each in error.advice.commands)
-
-
 def after_lost_lock(advice: Remedy) -> Remedy:
     """Replace the advice to run `plan` after a lost lock by that to run `repair` again.
 

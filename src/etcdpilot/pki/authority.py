@@ -136,13 +136,20 @@ def prolonged(authority: Authority, now: datetime) -> Authority:
             remedy=f"Let {old.issuer.rfc4514_string()} sign it again.",
         )
     key, end = authority.key, now + DEFAULT_AUTHORITY_LIFETIME
+    serial = max(old.serial_number, 0)  # OpenSSL compares it with the one that a leaf may name
     builder = certificate_builder(
-        old.subject, old.subject, key.public_key(), now - CLOCK_TOLERANCE, end
+        old.subject, old.subject, key.public_key(), now - CLOCK_TOLERANCE, end, serial
     )
     for each in old.extensions:
         if not isinstance(each.value, x509.AuthorityKeyIdentifier):  # it may name the old serial
             builder = builder.add_extension(each.value, each.critical)
     return Authority(builder.sign(key, signing_hash(key)), key)
+
+
+def key_names(certificate_file: str) -> tuple[str, ...]:
+    """Return the usual names of a CA's key that lies beside a certificate with this name."""
+    stem = certificate_file.rpartition(".")[0] or certificate_file
+    return tuple(dict.fromkeys((f"{stem}-key.pem", f"{stem}.key", "ca-key.pem", "ca.key")))
 
 
 def require_may_sign(certificate: x509.Certificate) -> None:
@@ -233,14 +240,19 @@ def issuer_key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifi
 
 
 def certificate_builder(
-    subject: x509.Name, issuer: x509.Name, public_key: object, begin: datetime, end: datetime
+    subject: x509.Name,
+    issuer: x509.Name,
+    public_key: object,
+    begin: datetime,
+    end: datetime,
+    serial: int = 0,
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(cast("CertificateIssuerPublicKeyTypes", public_key))
-        .serial_number(x509.random_serial_number())
+        .serial_number(serial or x509.random_serial_number())
         .not_valid_before(begin)
         .not_valid_after(end)
     )

@@ -61,6 +61,11 @@ def issue_by(issuer: IssuedBy, what: str, command: Command) -> Advice | Fix:
 def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice | Fix:
     if issuer is IssuedBy.KUBEADM and expired:
         return LOCKED_OUT.fix("Renew it with the same key, and restart the members")
+    if issuer is IssuedBy.OTHER and expired:
+        return (
+            "Sign it again with its key, so that the certificates stay valid. Without that key, create a new CA, "
+            "and issue them all again. Give the new file to all members and clients, and restart the members together."
+        )
     if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER, IssuedBy.KUBEADM):
         return (
             "Create a new CA. First let all members and clients trust both, then issue all certificates from the "

@@ -6,13 +6,18 @@ import pytest
 
 from etcdpilot.console.changing.plans import plan_text
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection
-from etcdpilot.model.edits import EditTarget, Rejoin
+from etcdpilot.model.edits import CertificateEdit, EditTarget, Rejoin, ServiceEdit
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import (
+    CorrectMembers,
+    EmptyMembers,
+    RecordCorrections,
+    RenewInPlace,
+)
 from etcdpilot.model.steps.member_steps import AddLearner, MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.planning.checks.proof import ROOM_TO_START
 from etcdpilot.planning.commands.corrections import PAUSE, correction_plan
@@ -213,3 +218,31 @@ def test_only_an_edit_of_a_manifest_announces_a_restart_of_the_api_server(is_sta
 def test_the_forecast_counts_a_member_that_waits_for_a_leader(states, forecast):
     plan = plan_for(states, [idle(B)], standings=((A, Standing.NO_LEADER),))
     assert plan_text(plan).endswith(f"→ {forecast}")
+
+
+def renewing(name, *, is_authority=False, **changes):
+    target = EditTarget(name, "", "etcd")
+    edit = CertificateEdit(target, "/pki/file", "old", "new", is_authority=is_authority)
+    return facts(name, edit, ServiceEdit(target, "etcd"), **changes)
+
+
+@cases(
+    "members, running, groups",
+    {
+        "all run": ([renewing(x) for x in (A, B, C)], Quorum(3, 3), []),
+        "one is down": ([renewing(A), renewing(B), renewing(C, may_vote=False)], None, [(C,)]),
+        "it has no data": ([renewing(C, may_vote=False, has_data=False)], None, []),
+        "the CA": ([renewing(x, is_authority=True) for x in (A, B, C)], Quorum(3, 3), [(A, B, C)]),
+        "the CA of a minority": ([renewing(A, is_authority=True)], Quorum(3, 1, unseen=2), []),
+    },
+)
+def test_all_certificates_are_renewed_before_the_few_restarts(members, running, groups):
+    plan = plan_for("vvv" if running else "vvd", members, running)
+    assert not plan.refusals and kinds(plan)[:2] == [RecordCorrections, RenewInPlace]
+    assert restarts(plan) == groups
+
+
+def test_no_ca_is_renewed_if_a_running_member_would_not_start_again():
+    members = [renewing(x, is_authority=True) for x in (A, B)]
+    members.append(renewing(C, is_authority=True, obstacles=("Its binary is gone.",)))
+    assert codes(plan_for("vvv", members).refusals) == "I7"

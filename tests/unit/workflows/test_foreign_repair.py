@@ -8,21 +8,23 @@ import pytest
 from etcdpilot.diagnosing.rules import diagnosis_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.edits import Rejoin, ServiceEdit
-from etcdpilot.model.errors import LockLost
+from etcdpilot.model.errors import LockLost, SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask, Means, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.locks import LOOK_FIRST
+from etcdpilot.pki.certificate_parser import chain
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.foreign.foreign_certificates import unusable_leaves
+from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of, unusable_leaves
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.data_copies import data_copy
+from tests.support.redating import redated
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member, start_of
 from tests.unit.start_evidence import BAD_WAL, EMPTY, LINES, all_down, one_down
@@ -107,7 +109,29 @@ def test_only_an_unusable_server_certificate_is_issued_again(tmp_path, certifica
     ca_key.write_text(key_pem(CA))
     member(tmp_path, 1, {"trusted-ca-file": "/pki/ca.crt"})
     files = {"/pki/ca.crt": ca_pem(), "/pki/m1.crt": certificate, "/pki/m1.key": key_pem("m1")}
-    leaves = unusable_leaves([install(tmp_path / "h1", files)], now)
-    assert len(leaves) == is_replaced
-    for edit in (each.reissued(str(ca_key), now) for each in leaves):
+    renewal = renewal_of([install(tmp_path / "h1", files)], now, str(ca_key), uses_found_keys=False)
+    assert len(renewal.leaves) == is_replaced
+    for edit in renewal.edits(now) if is_replaced else ():
         assert not unusable_leaves([install(tmp_path / "h1", {edit.path: edit.after})], now)
+
+
+@pytest.mark.parametrize("key", [CA, FORMER_CA, None], ids=["its key", "another key", "no key"])
+def test_an_expired_ca_is_signed_again_with_the_key_beside_it(tmp_path, key):
+    now, leaf = datetime.now(UTC), leaf_pem("m1", ("10.0.0.11",))
+    expired = redated(ca_pem().encode(), key_pem(CA).encode(), -1).decode()
+    member(tmp_path, 1, {"trusted-ca-file": "/pki/ca.crt"})
+    files = {"/pki/ca.crt": ca_pem(FORMER_CA) * (key is CA) + expired, "/pki/m1.crt": leaf}
+    files |= {"/pki/m1.key": key_pem("m1")} | ({"/pki/ca.key": key_pem(key)} if key else {})
+    members = [install(tmp_path / "h1", files)]
+    assert not renewal_of(members, now, "", uses_found_keys=False).is_possible
+    renewal = renewal_of(members, now, "", uses_found_keys=True)
+    assert renewal.is_needed and renewal.is_possible == bool(key)
+    if key is not CA:
+        with pytest.raises(SpecError, match="is not the key"):
+            renewal.edits(now)
+        return
+    (edit,) = renewal.edits(now)
+    assert edit.is_authority and edit.after.startswith(ca_pem(FORMER_CA))
+    assert all(now < each.not_after for each in chain(leaf.encode(), edit.after.encode()))
+    renewed = [install(tmp_path / "h1", {edit.path: edit.after})]
+    assert not renewal_of(renewed, now, "", uses_found_keys=True).is_needed

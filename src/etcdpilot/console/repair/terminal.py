@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.console.advice import select, selection
+from etcdpilot.console.advice import selection
 from etcdpilot.console.changing.changes import format_for
 from etcdpilot.console.changing.dialog import confirm, confirm_steps, prompting, steps_of
 from etcdpilot.console.documents import dump
@@ -50,7 +50,7 @@ class RepairTerminal:
 
     call: Invocation
     dry_run: bool
-    typed: Selection | None = None  # before an adoption
+    typed: Selection | None = None  # before an earlier adoption was found
     shown_loss: LossReport | None = None
     screen: RepairScreen = field(default_factory=RepairScreen)
     data_dir: str | None = None
@@ -74,8 +74,6 @@ class RepairTerminal:
             cluster = self.call.choose_cluster()
             if file is None:
                 self.typed = selection()
-            elif self.dry_run and self.typed:
-                select(self.typed)
             yield cluster.as_found_now()
 
     @property

@@ -242,8 +242,12 @@ def left_alone(
     join later as a matter of course.
     """
     installing = None
-    if evidence.manager.can_be_adopted:
-        installing = Remedy("Or let etcdpilot install them:", Command("repair --new-host HOST…"))
+    if evidence.manager.can_be_adopted and evidence.installed:
+        installing = Remedy(
+            "Or let etcdpilot manage the cluster, and install each member:",
+            Command("adopt {} > cluster.yaml", evidence.member_logins),
+            Command("member add NAME HOST", selects=False),
+        )
     return Finding(
         "CLU-002",
         Severity.WARNING if evidence.manager.owns_members else Severity.ERROR,

@@ -108,9 +108,6 @@ class PageRepair(RepairTerminal):
     def select(self, file: str | None) -> Iterator[Cluster]:
         login = ClusterOptions(user=self.call.external.user)
         cluster = choose_cluster(file, None, login) if file else self.cluster.choose()
-        if not cluster.owns_configuration:
-            user, password = cluster.login()
-            self.run.adoption = replace(self.run.adoption, user=user or "", password=password)
         yield cluster.as_found_now()
 
     @property

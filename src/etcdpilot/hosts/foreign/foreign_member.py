@@ -11,7 +11,15 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from etcdpilot.hosts.data_directory.member_data import VACATE, MemberData
-from etcdpilot.hosts.foreign.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
+from etcdpilot.hosts.foreign.static_pods import (
+    FUNCTIONS,
+    RENEW,
+    START_CONTROL_PLANE,
+    START_ETCD,
+    STOP_CONTROL_PLANE,
+    STOP_ETCD,
+    STOP_SECONDS,
+)
 from etcdpilot.hosts.foreign.supervisord import (
     REREAD,
     STATUS,
@@ -26,6 +34,7 @@ from etcdpilot.model.edits import (
     AccessEdit,
     BinaryEdit,
     FileEdit,
+    KubeadmEdit,
     MemberEdit,
     ServiceEdit,
     SetAside,
@@ -270,6 +279,19 @@ class ForeignMember(Struct, frozen=True):
                         await self.run(f"changing {edit.path}", '"$@"', *map(str, command.words))
                 case ServiceEdit(unmasks=True):
                     await self.run("unmasking its unit", 'systemctl -q unmask -- "$1"', edit.unit)
+                case KubeadmEdit():
+                    await self.edit_node(edit)
+
+    async def edit_node(self, edit: KubeadmEdit) -> None:
+        """kubeadm does not ask the API server for the lifetime, because that may hang."""
+        if edit.restarts:
+            await self.run("stopping the control plane", STOP_CONTROL_PLANE)
+        try:
+            if edit.renews:
+                doing = "renewing certificates with kubeadm"
+                await self.run(doing, RENEW, edit.directory, "offline", *edit.renews)
+        finally:
+            await self.run("starting the control plane", START_CONTROL_PLANE)
 
     async def restore_files(self, correction: MemberCorrection) -> None:
         """Give the files their old contents, owners and modes.

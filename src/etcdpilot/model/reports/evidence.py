@@ -5,7 +5,7 @@ Nothing in it is a value of a key, or a secret. Only `contents` and `starts` hav
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.model.state.installed"]
+__lazy_modules__ = ["etcdpilot.model.state.adoptable", "etcdpilot.model.state.installed"]
 
 from copy import replace
 from typing import TYPE_CHECKING
@@ -19,6 +19,7 @@ from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.model.reports.depth import Depth
+from etcdpilot.model.state.adoptable import hosts_of
 from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
 
@@ -413,6 +414,18 @@ class ClusterEvidence(Struct, frozen=True):
         """
         has_units = bool(self.installed) and not any(member.engine for member in self.installed)
         return self.managed or (has_units and self.manager.allows_repair)
+
+    @property
+    def member_logins(self) -> list[str]:
+        """Return the hosts for `adopt`: those that were read, and of other members that answer."""
+        read = [member.urls("initial-advertise-peer-urls") for member in self.installed]
+        names = {member.name for member in self.installed}
+        others = (
+            member.entry
+            for member in self.members
+            if member.entry and member.answers and member.name not in names
+        )
+        return hosts_of(self.installed, [*read, *(each.peer_urls for each in others)])
 
     def manager_of(self, member: str) -> Manager:
         """Return what manages this member, such as kubeadm, k3s, or a person.

@@ -28,12 +28,21 @@ class RebuildRecord(Struct, frozen=True):
         return json.dumps(to_json(self)).encode() + b"\n"
 
 
-def rebuild_record_of(member: InstalledMember) -> RebuildRecord | None:
-    """Return None also if it is damaged. Then old members count as a separate cluster."""
-    with suppress(OSError, ValueError):
-        content = member.machine.read(f"{member.data.rstrip('/')}/member/{REBUILD_FILE}")
+def record_path(data: str) -> str:
+    return f"{data.rstrip('/')}/member/{REBUILD_FILE}"
+
+
+def parse_rebuild_record(content: bytes) -> RebuildRecord | None:
+    """Return None if it is damaged. Then old members count as a separate cluster."""
+    with suppress(ValueError):
         record: RebuildRecord = from_json(RebuildRecord, json.loads(content))
         return record
+    return None
+
+
+def rebuild_record_of(member: InstalledMember) -> RebuildRecord | None:
+    with suppress(OSError):
+        return parse_rebuild_record(member.machine.read(record_path(member.data)))
     return None
 
 

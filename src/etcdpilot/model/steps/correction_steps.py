@@ -30,6 +30,24 @@ class RecordCorrections(OfMembers, KeepsMembership, frozen=True):
         return f"prepare {listed(self.members)}, and keep a copy of each file that changes"
 
 
+class RenewInPlace(OfMembers, KeepsMembership, frozen=True):
+    """Write renewed certificates into the members' own files, and restart nothing.
+
+    That ends the corrections of all but the members that are `to_restart` in the next step.
+    """
+
+    members: tuple[str, ...]
+    corrections: tuple[MemberCorrection, ...] = ()
+    to_restart: tuple[str, ...] = ()
+
+    explaining = ("corrections",)
+    traits = Trait.HARMLESS
+    effects = NO_EFFECT
+
+    def __str__(self) -> str:
+        return f"renew the certificates of {listed(self.members)} in their own files"
+
+
 class EmptyMembers(OfMembers, KeepsMembership, frozen=True):
     """Stop members that are not in the member list, and rename their data."""
 
@@ -73,6 +91,8 @@ class CorrectMembers(OfMembers, frozen=True):
     def __str__(self) -> str:
         if self.corrections and all(each.rejoins and not each.files for each in self.corrections):
             return f"start {listed(self.members)} with an empty WAL"
+        if any(each.renews for each in self.corrections):
+            return f"restart {listed(self.members)}"
         return f"correct and restart {listed(self.members)}"
 
     def after(self, before: Membership) -> Membership:

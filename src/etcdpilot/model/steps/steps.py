@@ -20,7 +20,12 @@ from etcdpilot.model.steps.certificate_steps import (
 from etcdpilot.model.steps.consumer_steps import (
     ConsumerStep,
 )
-from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import (
+    CorrectMembers,
+    EmptyMembers,
+    RecordCorrections,
+    RenewInPlace,
+)
 from etcdpilot.model.steps.member_steps import (
     MemberStep,
 )
@@ -455,6 +460,7 @@ Step = (
     | RecordCorrections
     | EmptyMembers
     | CorrectMembers
+    | RenewInPlace
     | ChangeVolumes
     | StopMembers
     | DisableService

@@ -13,7 +13,12 @@ from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.corrections import CorrectionFacts
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import PAUSE, MemberState, Quorum
-from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import (
+    CorrectMembers,
+    EmptyMembers,
+    RecordCorrections,
+    RenewInPlace,
+)
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
@@ -23,6 +28,7 @@ from etcdpilot.planning.converge.members import departure_of, hand_over, leads
 from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
 
 TRUE = ("1", "t", "true")
+RESTART_TOGETHER = "etcd reads its CA only at its start. Writes pause until a quorum has restarted."
 WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
 
 
@@ -33,6 +39,8 @@ def correction_plan(
 
     `running` counts the members that may vote, also if they do not answer this machine.
     """
+    if renewing := [member for member in members if member.correction.renews]:
+        return renewal_plan(inputs, renewing, running)
     refusals = []
     idle, rejoining, working = [], [], []
     for member in members:
@@ -56,6 +64,38 @@ def correction_plan(
     if refusals or not working:
         return plan_of(inputs, refusals=refusals)
     return rolling_plan(inputs, working, running)
+
+
+def renewal_plan(
+    inputs: PlanningInput, members: Sequence[CorrectionFacts], running: Quorum
+) -> Plan:
+    """Plan to renew the certificates of all members, and only then to start any.
+
+    A member that may vote goes on running, because etcd reads its certificate for each connection.
+    The exception is an expired CA. Members with the old one reject every new connection, so none
+    can restart alone: all restart together, if they are enough for a quorum.
+    """
+    has_majority = running.voters - running.unseen >= running.needed
+    refusals, starting = [], []
+    for member in members:
+        must_reload = has_majority and member.correction.renewed_authorities
+        if not member.correction.asks_for_start or (member.may_vote and not must_reload):
+            continue
+        refusal = start_refusal(member)
+        if refusal is None:
+            starting.append(member)
+        elif member.may_vote:
+            refusals.append(refusal)
+    record, restart = record_step(members), record_step(starting)
+    steps: list[Step] = [record, RenewInPlace(record.members, record.corrections, restart.members)]
+    if starting:
+        steps.append(CorrectMembers(restart.members, restart.corrections))
+    warnings = list(api_server_warnings(starting))
+    without: OptOuts = {**WAS_READ, "login": "Only files of certificates change."}
+    if any(member.may_vote for member in starting):
+        warnings.append(RESTART_TOGETHER)
+        without = {**without, "quorum": "With an expired CA, no member could reconnect alone."}
+    return plan_of(inputs, steps, refusals, warnings, without=without)
 
 
 def api_server_warnings(members: Sequence[CorrectionFacts]) -> Iterator[str]:

@@ -24,6 +24,7 @@ from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.certificate_dates import periods
 from etcdpilot.libs.pem import private_key
 from etcdpilot.libs.pem_text import mentions_key
+from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, SpecError
@@ -31,10 +32,13 @@ from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.adoptable import address_of
 from etcdpilot.model.state.generations import AppliedFile, Authorship, Generation
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
+from etcdpilot.model.state.rebuild_record import RebuildRecord, parse_rebuild_record, record_path
+from etcdpilot.model.state.restore_record import Former
 from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.installed.adoptable_members import (
     content_of,
@@ -44,7 +48,7 @@ from etcdpilot.observing.installed.adoptable_members import (
 )
 from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
-from etcdpilot.pki.authority import issue, load_authority
+from etcdpilot.pki.authority import issue, key_names, load_authority
 from etcdpilot.pki.certificate_parser import load_certificates, pem, read_certificates
 from etcdpilot.pki.keys import load_key, public_key_digest
 from etcdpilot.rendering.certificate_files import client_authority
@@ -84,6 +88,8 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         state.assume(records.LAST_RUNS, dict(sorted(runs.items())))
     members = map(with_http, found.members) if creates_first_ca(found) else found.members
     state.assume(records.MACHINES, tuple(map(document_of, members)))
+    if not markers:
+        await assume_rebuild(found, state, hosts)
     if newest is not None and not newest.has_passwords:  # all else was just read from the hosts
         state.assume(records.GENERATION, newest)
     elif printed is not None:
@@ -94,6 +100,38 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         records.IDENTITY,
         records.Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True),
     )
+
+
+async def assume_rebuild(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
+    """Take over the former cluster IDs and left-out members of the rebuild that founded a cluster.
+
+    Commands then recognize its old members if they return.
+    """
+    from etcdpilot.clusterfile.edit import add_member
+
+    async def read(member: MemberSpec) -> RebuildRecord | None:
+        with suppress(HostFailed, OSError):
+            driver = driver_of(wanted, member.name, hosts)
+            return parse_rebuild_record(await driver.read(record_path(member.paths.data)))
+        return None
+
+    assert wanted.adopted is not None and wanted.file is not None
+    noted = filter(None, await asyncio.gather(*map(read, wanted.members)))
+    record = next((each for each in noted if each.cluster_id == wanted.adopted.cluster_id), None)
+    if record is None:
+        return
+    left = []
+    for name, url in record.left_out.items():
+        host = address_of([url])
+        if host and name not in wanted.names and not is_own_machine(host):
+            with suppress(SpecError):  # another member may have its host now
+                text = add_member(wanted.file.text, {"name": name, "host": host})
+                left.append(document_of(interpret(text, Path(wanted.file.path))[0].member(name)))
+    now = datetime.now(UTC).isoformat()
+    state.assume(
+        records.FORMER, tuple(Former(x, "", now, may_run=False) for x in record.former_ids)
+    )
+    state.assume(records.LEFT, tuple(left))
 
 
 def as_printed(wanted: ClusterSpec) -> ClusterSpec | None:
@@ -328,8 +366,7 @@ async def find_ca_key(
 ) -> tuple[str, KeptPair | None]:
     """The path of this authority's key, and the pair, if the key lies next to it on a host."""
     folder, name = posixpath.split(trusted)
-    stem = name.rpartition(".")[0] or name
-    for ending in (f"{stem}-key.pem", f"{stem}.key", "ca-key.pem", "ca.key"):
+    for ending in key_names(name):
         for host in hosts:
             path = f"{folder}/{ending}"
             try:

@@ -22,7 +22,7 @@ from etcdpilot.model.sentences import clean
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState, Quorum
-from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections, RenewInPlace
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.installed.start_needs import obstacles_on_host
@@ -46,8 +46,13 @@ async def plan_corrections(context: ClusterContext, edits: Sequence[MemberEdit])
     size = len(inputs.observed.membership.voters) or max(len(members), *listed)
     running = Quorum(size, sum(each.may_vote for each in members), unseen=size - len(members))
 
-    started = {x for step in context.done if isinstance(step, CorrectMembers) for x in step.members}
-    waiting = [x for x in members if x.correction.edits and x.correction.name not in started]
+    finished: set[str] = set()
+    for step in context.done:
+        if isinstance(step, CorrectMembers):
+            finished.update(step.members)
+        elif isinstance(step, RenewInPlace):
+            finished.update(set(step.members) - set(step.to_restart))
+    waiting = [x for x in members if x.correction.edits and x.correction.name not in finished]
     for member in waiting:
         installed = next(filter(member.correction.target.is_for, context.installed))
         if not start_refusal(member):  # otherwise no person should start it either

@@ -8,7 +8,6 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Exit
 from copy import replace
 from dataclasses import dataclass, field
 from itertools import chain
-from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.plain_snapshot import BackupInput
@@ -81,7 +80,7 @@ class RepairUser(Protocol):
     def select(self, file: str | None) -> AbstractContextManager[Cluster]:
         """Find the cluster that the user has selected, again for each round (`as_found_now`).
 
-        After an adoption, `file` is the cluster file that it wrote.
+        `file` is the cluster file of an earlier adoption, once a round has found one.
         """
 
     @property
@@ -211,7 +210,6 @@ class RepairRun:
     adoption: AdoptionOptions
     backup: str | None = None
     dry_run: bool = False
-    scratch: Path | None = None  # for the adoption of a dry run
     tools_image: str = ""
     verb: str = "repair"  # or `restore` or `undo`, which repair nothing else
     restores: bool = False  # until the members have the data of `backup`, however good theirs is
@@ -234,7 +232,7 @@ class RepairRun:
     def selection(self) -> object:
         """Return a value that changes when the next round will select the cluster differently.
 
-        That happens after an adoption, and after further hosts were tried.
+        That happens after an earlier adoption was found, or further hosts were tried.
         """
         return self.report.cluster_file, self.has_tried_other_hosts
 

@@ -56,7 +56,6 @@ from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.rewording import (
-    advises_with_cluster,
     after_lost_lock,
     while_repairing,
 )
@@ -119,16 +118,12 @@ class RepairLoop:
     def repair(self) -> None:
         """Run rounds until nothing needs a repair. Otherwise raise what is left to do."""
         return_large_blocks(ABOVE_LEAVES)
-        try:
-            with remembering_voters():
-                for _ in range(MOST_ROUNDS):
-                    patience = store_patience(waits=self.run.backup is not None)
-                    with patience, self.run.user.select(self.run.report.cluster_file) as cluster:
-                        if self.is_done_after_round(cluster):
-                            return
-        except Refused as refusal:
-            self.discard_declined_adoption(refusal)
-            raise
+        with remembering_voters():
+            for _ in range(MOST_ROUNDS):
+                patience = store_patience(waits=self.run.backup is not None)
+                with patience, self.run.user.select(self.run.report.cluster_file) as cluster:
+                    if self.is_done_after_round(cluster):
+                        return
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
     def is_done_after_round(self, cluster: Cluster) -> bool:
@@ -215,27 +210,6 @@ class RepairLoop:
         if was_too_large(diagnosis) and not has_compared:
             gap = "Not checked: whether the members have the same keys. To compare them:"
             run.user.tell(Remedy(gap, Command("doctor --compare-data")))
-        self.describe_if_rebuilt(diagnosis)
-
-    def discard_declined_adoption(self, refusal: Refused) -> None:
-        """Delete the cluster file of an adoption that the user has declined before any change."""
-        from etcdpilot.workflows.repair.adoption import discard_if_unused
-
-        report = self.run.report
-        is_needless = refusal.code in DECLINED and not advises_with_cluster(refusal)
-        if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
-            report.cluster_file = None
-
-    def describe_if_rebuilt(self, diagnosis: Diagnosis) -> None:
-        """Write a cluster file for a foreign cluster that this run has rebuilt in place.
-
-        Only the last round may call this: a further one would use that cluster file.
-        """
-        report = self.run.report
-        if report.is_rebuilt_in_place and not report.cluster_file:
-            from etcdpilot.workflows.repair.adoption import describe_rebuilt
-
-            asyncio.run(describe_rebuilt(diagnosis.evidence.installed, self.run))
 
     def explain_unused_reset(self, diagnosis: Diagnosis, task: NextStep | None) -> None:
         """Say why --reset-password has set no password. Raise it if the user still needs one."""
@@ -273,7 +247,6 @@ class RepairLoop:
         """
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
-            self.describe_if_rebuilt(platform.diagnosis)
             error = self.leaving_to_person(step, platform.diagnosis)
             if not self.run.backup:
                 self.offer_kept_copies(error, platform)
@@ -517,7 +490,7 @@ def adopted_file(cluster: Cluster, diagnosis: Diagnosis) -> Path | None:
     """Return the cluster file that an earlier repair has written for these members."""
     if not diagnosis.evidence.installed:
         return None
-    from etcdpilot.workflows.repair.adoption import earlier_adoption
+    from etcdpilot.workflows.repair.earlier_adoptions import earlier_adoption
     from etcdpilot.workflows.repair.foreign.foreign_members import is_ours
 
     are_ours = cluster.access is not None and is_ours(cluster.config)

@@ -15,10 +15,11 @@ from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.kept_copies import kept_name
 from etcdpilot.model.reports.way_back import WayBack, by_repair, sides_to_go_back_to
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.state.written_cluster import WrittenCluster
-from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
+from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections, RenewInPlace
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
 from etcdpilot.workflows.repair.unshown_copies import UnshownCopies
@@ -51,7 +52,7 @@ class RepairReport:
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
     backup: str | None = None
     backup_failure: str = ""  # why the last attempt to take it has failed
-    cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
+    cluster_file: str | None = None  # that an earlier release has written for an adoption
     uncompared: str = ""  # why the members' keys were not compared in the last diagnosis
     is_rebuilt_in_place: bool = False
     has_finished_other_rebuild: bool = False  # an interrupted one, from other data than --backup
@@ -112,7 +113,9 @@ class RepairReport:
         self.kept += self.files_kept_by(step, kept_at)
         if isinstance(step, KeepCopy) and kept_at:
             self.afterwards.append(comparison_task(step.member, kept_at))
-        if isinstance(step, CorrectMembers):
+        if isinstance(step, RenewInPlace):
+            self.afterwards += tasks_for_clients(step)
+        if isinstance(step, CorrectMembers | RenewInPlace):
             for correction in step.corrections:
                 self.changes += describe_changes(correction)
 
@@ -164,6 +167,16 @@ def comparison_task(member: str, path: str) -> Remedy:
         "To bring back those below a prefix, unless they are objects of Kubernetes:",
         Command("kv undo PREFIX --backup {} --only-missing", copy),
     )
+
+
+def tasks_for_clients(step: RenewInPlace) -> list[Remedy]:
+    """Say that the clients need the CA certificate, if the step has signed that again."""
+    for correction in step.corrections:
+        if paths := correction.renewed_authorities:
+            place = f"{listed(paths)}{correction.target.on_host}"
+            what = "The clients' own certificates stay valid, but each client needs the new ca.crt."
+            return [Remedy(f"{what} Copy it from {place}.")]
+    return []
 
 
 def replaced_units(step: WriteFiles) -> Iterator[tuple[str, str]]:

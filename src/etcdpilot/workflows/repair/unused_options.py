@@ -30,12 +30,21 @@ def require_hosts_placed(repair: Repair, platform: RepairPlatform, run: RepairRu
     move = repair.move
     gives_up = move.cure in (Cure.REPLACE_HOST, Cure.REBUILD) and move.members
     if run.new_hosts and gives_up and not platform.places_new_hosts(move):
+        evidence, managed = platform.diagnosis.evidence, None
+        if evidence.manager.can_be_adopted and evidence.installed:
+            again = Command("repair", selects=False).option("--lost", *run.lost)
+            managed = Remedy(
+                "Or let etcdpilot manage the cluster, and install them:",
+                Command("adopt {} > cluster.yaml", evidence.member_logins),
+                again.option("--new-host", *run.new_hosts),
+            )
         raise Refused(
             "--new-host cannot be used: etcdpilot installs no member of this cluster.",
             why="Nothing was changed for the lost members.",
             remedy=Remedy(
                 "Run this without --new-host. Then install etcd there, and add each member:",
                 Command("member add NAME HOST"),
+                managed,
             ),
             code=OPTION_NOT_HONOURED,
         )

@@ -261,7 +261,7 @@ def test_a_failure_leads_to_no_repair_that_loses_more(repair, error, run, goes_o
         "stale": (picture(), REJOIN, [StalePlanError("No.")], set()),
         "failed": (picture(), REJOIN, [ClusterFailed("No.")], {"m2"}),
         "without a quorum": (picture("DOWN SOUND", "DOWN SOUND"), REJOIN, [], set()),
-        "an adoption": (picture(), replace(REJOIN, means=Means.ADOPTION), [], set()),
+        "more hosts": (picture(), replace(REJOIN, means=Means.MORE_HOSTS), [], set()),
     },
 )
 def test_a_cure_counts_as_tried_only_if_it_could_have_helped(seen_as, repair, errors, treated):

@@ -1,7 +1,4 @@
-"""Repairs members that somebody else runs, in their own files or through etcd's API.
-
-Only another release and new certificates need an adoption.
-"""
+"""Repairs members that somebody else runs, in their own files or through etcd's API."""
 
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,13 +13,14 @@ from etcdpilot.diagnosing.summary.effects import is_cause_unknown
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.data_directory.member_data import MemberData
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Advice, Command, Remedy
 from etcdpilot.model.code_names import (
     CERTIFICATE_NOT_LOADED,
     NO_LEADER,
     NO_LOGIN,
     NO_MEMBER_ANSWERS,
     NO_QUORUM,
+    RELEASE_MISMATCH,
     STUCK_LEARNER,
     TLS_PREFIX,
     UNKNOWN_CRASH,
@@ -48,13 +46,12 @@ from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.member_view import MemberView, name_at
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.planning.repair.classifier import Wishes, classify
-from etcdpilot.planning.repair.faults import FULL, INTERRUPTED, cause_of, denials_in
+from etcdpilot.planning.repair.faults import FULL, INTERRUPTED, cause_of, denials_in, have_all_moved
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change
@@ -68,15 +65,7 @@ from etcdpilot.workflows.members.in_place import (
     open_installed,
     unfinished_edits,
 )
-from etcdpilot.workflows.repair.adoption import (
-    MORE_ACCESS,
-    adopt,
-    by_adoption,
-    hosts_to_adopt,
-    needs_cluster_file,
-    starts_after_adoption,
-)
-from etcdpilot.workflows.repair.foreign.foreign_certificates import MemberLeaf, unusable_leaves
+from etcdpilot.workflows.repair.foreign.foreign_certificates import WITH_CA_KEY, Renewal, renewal_of
 from etcdpilot.workflows.repair.foreign.foreign_edits import (
     edits_before_start,
     is_rejoin,
@@ -84,6 +73,7 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
     repairs_in_place,
     without_joining_options,
 )
+from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.own_changes import disarming
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
@@ -95,7 +85,10 @@ OF_CERTIFICATES = (
     NO_LEADER,
     CERTIFICATE_NOT_LOADED,
 )  # also members without a leader
-WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
+MORE_ACCESS = Remedy(
+    "To start and correct members, etcdpilot needs SSH access to the hosts of all of them:",
+    REPAIR_ON_HOSTS,
+)
 WITH_LOGIN = Remedy(
     "It needs a login to see the cluster:", Command("repair --user root", again=True)
 )
@@ -107,6 +100,7 @@ class ForeignMembers:
     """Is the `RepairPlatform` for bare endpoints, and the base of all without a cluster file."""
 
     machine = "host"
+    etcd_dir = ""  # of --etcd-dir, for advice
 
     def __init__(self, cluster: Cluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
         """Sort the findings by whether edits can cure them, and note what can be corrected."""
@@ -130,10 +124,10 @@ class ForeignMembers:
         self.has_files = self.has_hosts and not any(member.engine for member in config.installed)
         cures = (without_joining_options(finding, config.installed) for finding in self.curable)
         self.editable = [each for each in cures if self.can_make(each.facts.edits)]
-        self.leaves = self.unusable_certificates()
+        self.renewal = self.unusable_certificates()
         self.wishes = Wishes()
         self.facts = PlatformFacts(
-            can_reissue=bool(self.leaves and cluster.ca_key),
+            can_reissue=self.renewal.is_possible,
             has_start_to_try=any(map(is_start, self.editable)),
             mistaken=self.mistaken_members(),
         )
@@ -143,16 +137,24 @@ class ForeignMembers:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
         return classify(self.diagnosis, self.before_diagnosis, self.wishes, self.facts)
 
-    def unusable_certificates(self) -> list[MemberLeaf]:
-        """Return the members' unusable certificates, if a finding suggests that TLS is at fault.
+    def unusable_certificates(self) -> Renewal:
+        """Find the members' unusable certificates, if a finding suggests that TLS is at fault.
 
-        Return none if their files cannot be edited, or their manager issues them.
+        Find none if their files cannot be edited. A key that lies on a host is used only if the
+        fault is certain: dates block connections, or the members have moved. Otherwise it takes
+        --ca-key.
         """
         evidence = self.diagnosis.evidence
         is_suspected = any(finding.rule.startswith(OF_CERTIFICATES) for finding in self.curable)
-        if not (is_suspected and self.has_files) or evidence.manager.owns_members:
-            return []
-        return unusable_leaves(evidence.installed, evidence.now)
+        if not (is_suspected and self.has_files):
+            return Renewal()
+        key, is_certain = self.cluster.ca_key, self.needs_other_certificates
+        return renewal_of(evidence.installed, evidence.now, key, uses_found_keys=is_certain)
+
+    @property
+    def needs_other_certificates(self) -> bool:
+        """Tell whether dates block connections, or the members have new addresses."""
+        return any(map(is_blocking, self.faults)) or have_all_moved(self.diagnosis)
 
     def can_make(self, edits: Sequence[MemberEdit]) -> bool:
         """Tell whether there are edits, and etcdpilot can make them all on these members' hosts.
@@ -197,8 +199,6 @@ class ForeignMembers:
                 yield from self.corrections(move.members)
             case Cure.START:
                 yield from repairs_in_place(self.starts(members))
-                if starts_after_adoption(members, self.diagnosis):
-                    yield from self.adoption_if_possible(cause)
             case Cure.REJOIN | Cure.REMOVE if members:
                 yield from self.rejoin_or_removal(cause, move.cure, members[0], picture)
             case Cure.REPLACE_HOST:
@@ -312,31 +312,19 @@ class ForeignMembers:
         return [*edits, *edits_before_start(member)]
 
     def renewals(self, cause: Finding) -> Iterator[Repair]:
-        """Yield the repairs for unusable certificates: issuing them again, and then an adoption.
-
-        The first needs --ca-key. It is left out if a quorum lives on connections from before an
-        expiry and several members are affected, because none can restart alone. The adoption is
-        offered only if the dates of certificates block connections.
-        """
-        has_expired = any(map(is_blocking, self.faults))
-        names = tuple(dict.fromkeys(leaf.member.name for leaf in self.leaves))
-        must_all_stop = has_expired and self.picture.has_quorum and len(names) > 1
-        if names and self.cluster.ca_key and not must_all_stop:
-            yield Repair(cause, Remedy(f"Issue certificates for {listed(names)}:", REPAIR))
-        if has_expired:
-            yield from self.adoption_if_possible(cause)
+        """Yield the repair that renews the unusable certificates, if a key of their CA is there."""
+        if self.renewal.is_possible:
+            purpose = "Renew the certificates in the members' own files"
+            if self.renewal.authorities:
+                purpose = "Sign the CA again with its key. The clients' certificates stay valid"
+            yield Repair.through(Means.RENEWAL, cause, purpose)
 
     def other_cures(self) -> Iterator[NextStep]:
-        """Yield the repairs that apply when all members work: defragment, free space, or adopt.
-
-        An adoption is for faults that need another release or new certificates.
-        """
+        """Yield the repairs that apply when all members work: defragment, or free space."""
         yield from self.cures_by_api(AilmentKind.FRAGMENTED)
         for fault in self.curable:
             if fault.rule in FULL:
                 yield from ways_to_free_space(fault, self.diagnosis.evidence)
-            elif needs_cluster_file(fault):
-                yield from self.adoption_if_possible(fault)
 
     def ailments(self, kind: AilmentKind) -> Iterator[tuple[Finding, Ailment]]:
         """Yield each finding with an ailment of this kind, if a quorum is there to cure it."""
@@ -350,31 +338,42 @@ class ForeignMembers:
         for fault, ailment in self.ailments(kind):
             yield Repair.by(fault, ailment.command, THROUGH_API)
 
-    def adoption_if_possible(self, cause: Finding) -> list[Repair]:
-        """Return the repair that adopts the cluster, or none if its files cannot be edited."""
-        has_logins = any(member.host for member in self.diagnosis.evidence.installed)
-        return [by_adoption(cause, has_logins=has_logins)] if self.has_files else []
-
     def places_new_hosts(self, move: Move) -> bool:
         """Tell whether the members that this move gives up can then get the hosts of --new-host."""
         return False
+
+    def after_adoption(self, purpose: str, *commands: Command) -> Remedy:
+        """Advise commands that write a member's configuration, and so need a cluster file."""
+        hosts = self.diagnosis.evidence.member_logins
+        options = Command("adopt {}", hosts).option("--ca-key", self.cluster.ca_key)
+        adopting = options.option("--etcd-dir", self.etcd_dir).plus("> cluster.yaml")
+        return Remedy(purpose, adopting, *(replace(each, selects=False) for each in commands))
+
+    def ways_to_sign(self) -> Remedy | None:
+        """Say how the unusable certificates can be replaced, if no key of their CA is there."""
+        if not self.renewal.files or self.renewal.is_possible:
+            return None
+        without_key = None
+        if self.needs_other_certificates and self.diagnosis.evidence.manager.can_be_adopted:
+            purpose = "If that key is lost, let etcdpilot manage the cluster, and create a new CA:"
+            without_key = self.after_adoption(purpose, Command("repair --new-ca"))
+        what = f"These certificates cannot be used: {self.renewal.files}."
+        return Remedy(what, WITH_CA_KEY, without_key)
 
     def task(self, fault: Finding) -> ManualTask:
         """Return the task for a fault that `repair` cannot cure: to follow its finding.
 
         It also names unread logs, and what would let `repair` do more: --ca-key for unusable
-        certificates, access to the other hosts, or the cluster file of members that etcdpilot runs.
+        certificates, access to the other hosts, or a cluster file.
         """
         config, diagnosis = self.cluster.config, self.diagnosis
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
-        could_repair = diagnosis.evidence.manager.allows_repair and fault.denies is None
+        manager = diagnosis.evidence.manager
+        could_repair = manager.allows_repair and fault.denies is None
         access = MORE_ACCESS if lacks_hosts and could_repair else None
         follow: Advice = f"Follow the finding {fault.rule} of {fault.subject}."
         if is_cause_unknown(diagnosis.findings) and fault.rule in (NO_MEMBER_ANSWERS, NO_LEADER):
             follow = fault.remedy  # it names no cause that could be looked up
-        files = ", ".join(f"{leaf.path('cert-file')} of {leaf.member.name}" for leaf in self.leaves)
-        unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
-        signing = unusable if self.leaves and not self.cluster.ca_key else None
         unread = (
             f"The log of {start.location.name} was not checked: {start.log.why}."
             for start in diagnosis.evidence.starts
@@ -383,9 +382,12 @@ class ForeignMembers:
         next_try = access
         if is_ours(config):
             next_try = Remedy(OWN_FILE, None if diagnosis.quorum.holds else self.without_state())
+        if fault.rule == RELEASE_MISMATCH and self.has_files and manager.can_be_adopted:
+            purpose = "Or let etcdpilot manage the cluster, and install that release:"
+            next_try = Remedy(self.after_adoption(purpose, REPAIR), next_try)
         if fault.rule == NO_LOGIN and not config.user:
             next_try = WITH_LOGIN
-        return ManualTask(fault, Remedy(follow, *unread, signing, next_try))
+        return ManualTask(fault, Remedy(follow, *unread, self.ways_to_sign(), next_try))
 
     def without_state(self) -> Remedy:
         """Say how to repair a cluster of etcdpilot whose state is lost, and name its best snapshot.
@@ -399,21 +401,26 @@ class ForeignMembers:
                 f" If no member has newer data, the repair then uses the snapshot {best.name}, at revision "
                 f"{best.revision}."
             )
-        adopting = Command("adopt {} > cluster.yaml", list(hosts_to_adopt(evidence)), selects=False)
-        return Remedy(what, adopting, Command("repair", selects=False))
+        return self.after_adoption(what, REPAIR)
 
     def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
         """Return the edits of members that a repair makes.
 
         For a renewal, issue the certificates now. They differ each time, so the repair that issues
-        them does not hold them.
+        them does not hold them. It starts the members that do not work, unless a rebuild or the
+        choice of a history must come first. With a renewed CA, it restarts those that work too.
         """
-        if repair.move.cure is Cure.RENEW:
-            return [
-                leaf.reissued(self.cluster.ca_key, self.diagnosis.evidence.now)
-                for leaf in self.leaves
-            ]
-        return repair.member_edits
+        if repair.means is not Means.RENEWAL:
+            return repair.member_edits
+        edits, picture = self.renewal.edits(self.diagnosis.evidence.now), self.picture
+        if picture.histories or picture.is_rebuilding or not picture.can_have_quorum:
+            return edits
+        with_data = picture.names(lambda each: each.may_have_data and each.seat is not Seat.OUT)
+        for target in dict.fromkeys(edit.target for edit in edits):
+            start = ServiceEdit(target, target.where)
+            if name_at(target, self.members) in with_data and self.can_make([start]):
+                edits.append(start)
+        return edits
 
     @property
     def answering(self) -> tuple[str, ...]:
@@ -508,16 +515,10 @@ class ForeignMembers:
             return await plan_if_allowed(context, change, is_trial=is_trial)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Make a repair: adopt the cluster, edit members in place, or change it through etcd's API.
+        """Make a repair: edit members in place, or change the cluster through etcd's API.
 
         A dry run only shows the plan.
         """
-        if repair.means is Means.ADOPTION:
-            await adopt(self.diagnosis.evidence, next(iter(self.faults), repair.cause), run)
-            return
-        if repair.move.cure is Cure.RENEW:
-            for leaf in self.leaves:
-                run.user.tell(f"Issues {leaf.path('cert-file')} of {leaf.member.name} again.", "")
         ends_outage = repair.move.cure is Cure.START and not self.picture.has_quorum
         cluster, dialog = self.cluster, run.dialog(saves=not ends_outage)
         edits = []
@@ -525,6 +526,8 @@ class ForeignMembers:
             if isinstance(edit, BinaryEdit):
                 edit = replace(edit, folder=run.adoption.etcd_dir)
             edits.append(edit)
+        if repair.means is Means.RENEWAL:
+            run.user.tell(wording_of(edits), "")
         async with open_repair(self.cluster, repair, edits) as plain:
             change = run.as_repair(plain, repair)
             if run.dry_run:
@@ -556,12 +559,12 @@ def open_repair(
 ) -> AbstractAsyncContextManager[Change]:
     """Provide the `Change` of a repair without a cluster file.
 
-    For the cure DISARM, it clears the alarm. Otherwise it is that of the repair's command, and
-    makes these `edits` if there is no command.
+    For the cure DISARM, it clears the alarm. Otherwise it makes these `edits`, and is that of the
+    repair's command if there are none.
     """
     if repair.move.cure is Cure.DISARM:
         return nullcontext(disarming())
-    if repair.command:
+    if repair.command and not edits:
         return open_change(repair.command, cluster)
     return nullcontext(change_for(edits))
 

@@ -15,18 +15,17 @@ from etcdpilot.model.code_names import (
     SPLIT_BRAIN,
     WOULD_LOSE_WRITES,
 )
-from etcdpilot.model.next_step import ManualTask, Means, NextStep, Option, Question, Repair, Topic
+from etcdpilot.model.next_step import ManualTask, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import History, sides_of
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.planning.repair.faults import FULL, INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
-from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers, chart_of
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
-from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign.foreign_members import MORE_ACCESS, ForeignMembers
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
@@ -140,8 +139,8 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
     """Return the platform's next repair, question or task, or None if it has no fault.
 
     A member that runs without its disk becomes a task. So does a missing login, unless the repair
-    needs none, and a question without a repair among its answers. If all its repairs are adoptions,
-    the adoption is returned unasked. Before the question about a lost host, that host is probed.
+    needs none, and a question without a repair among its answers. Before the question about a lost
+    host, that host is probed.
     """
     if disk_fault := blocking_disk_fault(platform.diagnosis):
         return ManualTask(disk_fault, Remedy(f"Follow the finding {disk_fault.rule}."))
@@ -161,8 +160,6 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
         return step
     if not repairs:
         return platform.task(step.cause)
-    if all(repair.means is Means.ADOPTION for repair in repairs):  # it is asked afterwards
-        return replace(by_adoption(step.cause), move=repairs[-1].move)
     if step.topic is Topic.LOST_HOST:
         wait, *others = step.answers
         wait = replace(wait, remedy=Remedy(wait.remedy, MORE_ACCESS))

@@ -4,7 +4,7 @@ A rebuild stops and starts them through that manager, and changes only their dat
 installed them can run again afterwards.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import replace
 from itertools import chain
 
@@ -13,15 +13,16 @@ from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.diagnosing.wording.option_edits import target_of
 from etcdpilot.hosts.data_directory.member_data import STAGING, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import DISK_FAULT, NO_LOGIN
+from etcdpilot.model.edits import KubeadmEdit, MemberEdit, ServiceEdit
+from etcdpilot.model.facts import Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Question, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
-from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import strangers_among
-from etcdpilot.model.reports.member_view import HostAccess
+from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Kubeadm
@@ -29,9 +30,8 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.planning.repair.classifier import may_recover
-from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of, have_all_moved
+from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.adoption import adopt, by_adoption
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign.foreign_edits import edits_before_start
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
@@ -46,6 +46,7 @@ from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import SERVICES, RebuildSite
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 
+INSTALLING = "etcdpilot installs members only with a cluster file. To write one, and use the hosts:"
 LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"
 
 
@@ -64,6 +65,7 @@ class ServiceMembers(ForeignMembers):
             for member in self.founders
         }
         self.new_hosts = run.new_hosts if run else []
+        self.etcd_dir = run.adoption.etcd_dir if run else ""
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
         if not self.has_hosts:
             return
@@ -157,20 +159,20 @@ class ServiceMembers(ForeignMembers):
         return logins_for(urls, self.cluster.config)
 
     def with_new_hosts(self, step: NextStep | None) -> NextStep | None:
-        """Return an adoption if no other repair is left, and left-out members are to get new hosts.
+        """Return the task to install left-out members on new hosts, once no other repair is left.
 
-        Only an adoption can install them. Otherwise return the step as it is.
+        Otherwise return the step as it is.
         """
-        if isinstance(step, Repair | Question):
+        newcomers = {} if isinstance(step, Repair | Question) else self.newcomers()
+        if not newcomers:
             return step
-        names = tuple(self.newcomers())
-        if not names:
-            return step
-        what = f"The cluster was rebuilt without {listed(names)}."
-        return by_adoption(Finding.error("CLU-002", CLUSTER, what))
+        what = f"The cluster was rebuilt without {listed(tuple(newcomers))}."
+        adding = (Command("member add {} {}", *each) for each in newcomers.items())
+        remedy = self.after_adoption(INSTALLING, *adding)
+        return ManualTask(Finding.error("CLU-002", CLUSTER, what), remedy)
 
     def places_new_hosts(self, move: Move) -> bool:
-        """Tell whether an adoption can install the members that this rebuild leaves out."""
+        """Tell whether the members that this rebuild leaves out can be installed after `adopt`."""
         return move.cure is not Cure.REPLACE_HOST and self.diagnosis.evidence.manager.can_be_adopted
 
     def newcomers(self) -> dict[str, str]:
@@ -198,8 +200,8 @@ class ServiceMembers(ForeignMembers):
         match move.cure:
             case Cure.FINISH_REBUILD:
                 yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
-            case Cure.REBUILD if self.needs_adoption:
-                yield from self.adoption_if_possible(cause)
+            case Cure.REBUILD if self.renewal.is_needed and self.needs_other_certificates:
+                return  # the new cluster could not form, so the renewal comes first
             case Cure.REBUILD if self.has_hosts and not picture.is_rebuilding:
                 yield from self.obstacles(cause)
                 yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
@@ -210,17 +212,25 @@ class ServiceMembers(ForeignMembers):
             case _:
                 yield from super().candidates_for(move, picture)
 
-    @property
-    def needs_adoption(self) -> bool:
-        """Tell whether the new cluster needs certificates that cannot be issued in place.
+    def starts(self, members: Iterable[MemberView]) -> Iterator[Finding]:
+        """Also yield a start for each static pod whose manifest was moved to /etc/kubernetes.
 
-        It needs new ones if their dates block connections, or moved members have unusable ones.
-        Issuing them in place takes --ca-key. Return False if the members' files cannot be edited.
+        That puts it back, with those of the control plane. It is a guess if its data was not seen.
         """
-        has_moved = have_all_moved(self.diagnosis)
-        lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
-        can_issue = self.leaves and self.cluster.ca_key
-        return self.has_files and bool(lacks_certificates) and not can_issue
+        for member in members:
+            yield from super().starts([member])
+            manager = member.installed.manager if member.installed else None
+            if not isinstance(manager, Kubeadm) or manager.parked in ("", Kubeadm.LOST):
+                continue
+            target = target_of(member.location)
+            edits: list[MemberEdit] = [
+                ServiceEdit(target, target.where, is_guess=not member.data.has_wal)
+            ]
+            if manager.parked_programs:
+                edits.append(KubeadmEdit(target))
+            if self.can_make(edits):
+                cause = cause_of(self.diagnosis, Move(Cure.START, (member.name,)))
+                yield cause.with_fix(Fix(*edits))
 
     def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
         """Yield the tasks that a person must settle before a rebuild stops any member.
@@ -282,22 +292,30 @@ class ServiceMembers(ForeignMembers):
         return await super().would_help(repair)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Make a repair: add hosts, adopt, end old members or rebuild.
+        """Make a repair: add hosts, end old members or rebuild.
 
         The base class makes the rest.
         """
         config = self.cluster.config
         if repair.means is Means.MORE_HOSTS:
             return await add_hosts(self.unnamed_hosts(), config, run)
-        if repair.means is Means.ADOPTION and (newcomers := self.newcomers()):
-            return await adopt(self.diagnosis.evidence, repair.cause, run, newcomers.items())
         if repair.means is not Means.DATA:
-            return await super().carry_out(repair, run)
+            await super().carry_out(repair, run)
+            return await self.wait_for_control_planes(repair, run)
         with volumes_locked(self.data) as state:
             if repair.move.cure is Cure.SET_ASIDE:
                 return await self.end_of_old_members(run).carry_out(repair, state)
             await rebuild_in_place(await self.site_for(run), run, repair, state)
         run.report.is_rebuilt_in_place |= bool(run.report.unverified)
+
+    async def wait_for_control_planes(self, repair: Repair, run: RepairRun) -> None:
+        """Wait for the API servers that a repair has started, if enough members have data."""
+        edits = self.renewal.by_kubeadm if repair.means is Means.RENEWAL else repair.member_edits
+        targets = [edit.target for edit in edits if isinstance(edit, KubeadmEdit)]
+        nodes = [x for x in self.founders if any(target.is_for(x) for target in targets)]
+        if nodes and self.picture.can_have_quorum and not run.dry_run:
+            run.user.tell("waiting for kube-apiserver", "… ")
+            await ControlPlanes((member.name, member) for member in nodes).wait()
 
     async def site_for(self, run: RepairRun) -> RebuildSite:
         """Describe these services for a rebuild, and announce removals of `force-new-cluster`."""

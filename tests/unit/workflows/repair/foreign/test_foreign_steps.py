@@ -14,7 +14,7 @@ from etcdpilot.model.edits import FileEdit, Rejoin, ServiceEdit
 from etcdpilot.model.facts import READY_LEARNER, FindingFacts
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.next_step import Means, Repair
+from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import Relation
@@ -23,7 +23,7 @@ from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.planning.repair.table import correcting
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.foreign import foreign_members
+from etcdpilot.workflows.repair.foreign import foreign_certificates, foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
@@ -41,7 +41,6 @@ from tests.unit.workflows.repair.broken_clusters import (
     copy_of,
     diagnosed,
     fault,
-    installed,
     outcome,
     picture,
     removed,
@@ -273,25 +272,6 @@ def test_somebody_elses_learner_is_promoted_only_if_it_is_ready(evidence, ailmen
 
 
 @cases(
-    "evidence, names, has_expired, ca_key, expected",
-    {
-        "unusable": (cluster_evidence(), [1, 2], False, "ca.key", ["in place"]),
-        "no key": (cluster_evidence(), [1], False, "", []),
-        "one has expired": (cluster_evidence(), [1], True, "ca.key", ["in place", "adoption"]),
-        "a quorum on old connections": (cluster_evidence(), [1, 2], True, "ca.key", ["adoption"]),
-        "no quorum to lose": (all_down(), [1, 2], True, "ca.key", ["in place", "adoption"]),
-    },
-)
-def test_no_renewal_restarts_a_member_that_could_not_reconnect(
-    evidence, names, has_expired, ca_key, expected
-):
-    platform = platform_for(evidence, fault("TLS-001", stops=has_expired), ca_key=ca_key)
-    platform.leaves = [Mock(member=installed(each)) for each in names]
-    ways = platform.candidates_for(Move(Cure.RENEW), platform.picture)
-    assert ["adoption" if each.means is Means.ADOPTION else "in place" for each in ways] == expected
-
-
-@cases(
     "seen_as, start, is_started",
     {
         "it can start": (picture(m2="DOWN UNKNOWN"), START, True),
@@ -343,7 +323,7 @@ def test_a_start_does_nothing_but_start_its_members(evidence, finding, is_starte
 def test_certificates_are_replaced_only_in_units_that_fail_for_them(
     monkeypatch, manager, rule, ca_key, is_issued
 ):
-    monkeypatch.setattr(foreign_members, "unusable_leaves", lambda *_: [Mock()])
+    monkeypatch.setattr(foreign_certificates, "unusable_leaves", lambda *_: [Mock()])
     platform = platform_for(one_down(STOPPED, installed=three(manager)), fault(rule), ca_key=ca_key)
     assert platform.picture.is_expired is is_issued
 

@@ -17,6 +17,7 @@ from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.workflows.doctor import earlier_repairs
+from etcdpilot.workflows.repair.foreign.foreign_certificates import MemberLeaf, Renewal
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.foreign.other_hosts import were_founded_together
@@ -77,10 +78,12 @@ async def test_a_disk_that_is_not_mounted_may_have_the_newest_data():
     assert outcome(step) == "a person" and step.cause.rule == "DATA-021"
 
 
-async def test_a_rebuild_with_expired_certificates_needs_an_adoption():
-    evidence = all_down(*TWO_LOST, installed=three())
-    _, step = await look(evidence, fault("TLS-001", stops=True))
-    assert step.means is Means.ADOPTION
+@pytest.mark.parametrize(("key", "expected"), [("ca.key", "RENEW"), ("", "a person")])
+async def test_expired_certificates_are_renewed_before_a_rebuild(monkeypatch, key, expected):
+    renewal = Renewal((MemberLeaf(installed(1), ""),), given_key=key)
+    monkeypatch.setattr(ForeignMembers, "unusable_certificates", lambda _: renewal)
+    _, step = await look(all_down(*TWO_LOST, installed=three()), fault("TLS-001", stops=True))
+    assert outcome(step) == expected
 
 
 async def test_new_hosts_are_only_for_members_that_a_rebuild_has_left_out(monkeypatch):
@@ -90,8 +93,9 @@ async def test_new_hosts_are_only_for_members_that_a_rebuild_has_left_out(monkey
     monkeypatch.setattr(
         "etcdpilot.workflows.repair.foreign.services.rebuild_record_of", lambda _: record
     )
-    platform, step = await look(evidence, run=run)
-    assert step.means is Means.ADOPTION and platform.newcomers() == {"m4": "h4"}
+    _, step = await look(evidence, run=run)
+    assert [each.verb for each in step.remedy.commands] == ["adopt", "member add"]
+    assert step.remedy.commands[1].arguments == ("m4", "h4")
 
 
 async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(probe):
