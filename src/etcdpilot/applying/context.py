@@ -29,7 +29,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import ReplacedCluster, Restore
 from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_digest
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.model.steps.volume_steps import ChangeVolumes
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.membership import membership
@@ -39,7 +38,11 @@ from etcdpilot.state.journal import Journal
 from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from etcdpilot.backups.save import Saved
+    from etcdpilot.drivers.member_volume import MemberVolume
+    from etcdpilot.model.etcd.answers import MemberAdded
 
 NOW_SECONDS = 0.05
 
@@ -73,7 +76,8 @@ class StepContext:
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     problems: list[str] = field(default_factory=list)  # that do not stop the present step
-    change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
+    volumes: Mapping[str, MemberVolume] = field(default_factory=dict)  # of containers or a chart
+    added: dict[str, MemberAdded] = field(default_factory=dict)  # those of them with a new ID
     planned: tuple[PlannedStep, ...] = ()
     compacted: set[str] = field(default_factory=set)  # members that have finished a compaction
     save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills

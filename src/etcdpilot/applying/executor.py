@@ -60,6 +60,7 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService, TryAlias
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
+from etcdpilot.model.steps.rejoin_steps import RejoinStep
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,
@@ -108,7 +109,6 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import UserStep
-from etcdpilot.model.steps.volume_steps import ChangeVolumes
 from etcdpilot.state.restores import begun
 
 
@@ -259,9 +259,10 @@ class StepExecutor(StepContext):
                 from etcdpilot.applying.corrections import change_in_place
 
                 return change_in_place(step, self)
-            case ChangeVolumes():
-                assert self.change_volumes is not None
-                return self.change_volumes(step)
+            case _ if isinstance(step, RejoinStep):
+                from etcdpilot.applying.volume_rejoin import VolumeRejoin
+
+                return VolumeRejoin(step, self).carry_out()
             case StopControlPlane() | StartControlPlane() | RenewOnNodes():
                 from etcdpilot.applying.nodes import change_nodes
 

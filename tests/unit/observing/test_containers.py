@@ -2,7 +2,6 @@
 
 import json
 from copy import replace
-from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -12,6 +11,7 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.wording.option_edits import change_options
 from etcdpilot.diagnosing.wording.restart_steps import recreation
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.lint.member_files import MemberFiles
@@ -30,12 +30,12 @@ from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign.containers import (
-    ContainerRejoin,
-    EngineSupervisor,
+    ContainerVolume,
     volumes_of,
 )
 from tests.unit.doctor_evidence import NOW
 from tests.unit.start_evidence import LINES, all_down, fatal, one_down, seen
+from tests.unit.workflows.repair.runs import wait_for_unstarted
 
 BITNAMI = ("/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh")
 PRIVATE = ("DATA=/d/x", "ETCD_ROOT_PASSWORD=secret")
@@ -369,20 +369,12 @@ def test_the_trace_of_a_script_is_quoted_without_its_password(line):
     assert container_crash("1 0 false", line, None).line == line.replace("secret", "…")
 
 
-async def test_a_rejoin_ends_when_its_container_keeps_exiting(monkeypatch):
+async def test_a_rejoin_ends_when_its_container_keeps_exiting():
     (member,) = found("etcd", "--data-dir=/d")
     member = replace(member, machine=machine_saying(lambda _: "0"))
-    supervisor = EngineSupervisor({"default": member})
-    rejoin = ContainerRejoin(volumes_of([member])["default"], None, supervisor)
-    added = SimpleNamespace(id=1, name="", is_learner=True)
-
-    async def at_once(*_):
-        return added
-
-    rejoin.entry = at_once
-    monkeypatch.setattr("asyncio.sleep", at_once)
+    volume = ContainerVolume(volumes_of([member])["default"], ForeignMember(member))
     with pytest.raises(HostFailed, match="keeps exiting"):
-        await rejoin.wait_until_voter(added)
+        await wait_for_unstarted(volume)
 
 
 def test_an_advertised_url_is_not_the_cause_of_another_crash():

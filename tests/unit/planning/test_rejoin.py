@@ -6,6 +6,12 @@ import pytest
 
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.rejoin_steps import (
+    AddEmptyMember,
+    AwaitVote,
+    EmptyVolume,
+    StartEmptyMember,
+)
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.converge.members import OwnJoiner
@@ -41,8 +47,8 @@ def test_the_data_of_a_voter_is_set_aside_only_after_its_removal(leaves):
 )
 def test_a_newcomer_votes_at_once_only_if_it_must_and_is_spare(states, can_learn, is_safe):
     joiner = VolumeJoiner(A, (), can_learn)
-    plan = volume_plan(inputs(states=states), joiner, has_old_id=False, joins=True)
-    assert any(each.step.as_voter for each in plan.steps) != can_learn
+    plan = volume_plan(inputs(states=states), joiner, joins=True, is_given_up=True)
+    assert any("as a voter" in str(each.step) for each in plan.steps) != can_learn
     assert any("cannot rejoin" in each.what for each in plan.refusals) != is_safe
 
 
@@ -65,3 +71,23 @@ def test_a_copy_of_its_data_does_not_make_a_member_the_owner_of_a_host(host, is_
 def test_no_member_starts_with_the_data_of_another(data, lost):
     given = inputs(stopped(data=data), states="dvv", member_ids=((A, "a5"), (B, OF_B.member_id)))
     assert list(lost_data(given)) == lost
+
+
+@pytest.mark.parametrize(
+    ("states", "joins", "is_given_up", "done", "removes", "empties"),
+    [
+        ("dvv", True, False, [], True, True),
+        ("dvv", False, False, [], True, False),
+        ("vvv", True, False, [], False, False),
+        ("vvv", True, True, [], True, True),
+        ("vvv", True, True, [EmptyVolume(A)], False, False),
+    ],
+    ids=["down", "only leaves", "votes again", "votes, but given up", "votes with new data"],
+)
+def test_a_volume_is_emptied_only_after_its_member_has_left(
+    states, joins, is_given_up, done, removes, empties
+):
+    given = inputs(states=states, answers=[None, status(1), status(2)])
+    plan = volume_plan(given, VolumeJoiner(A, ()), done, joins=joins, is_given_up=is_given_up)
+    joining = [EmptyVolume, AddEmptyMember, StartEmptyMember, AwaitVote]
+    assert [type(each.step) for each in plan.steps] == [RemoveMember] * removes + joining * empties

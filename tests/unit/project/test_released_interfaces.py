@@ -40,6 +40,7 @@ REMOVED = {
     "command etcdpilot health is missing",
     "python Status has lost .inquiry",
     "python Status has lost .observed",
+    "steps has lost ChangeVolumes",
 }
 
 # The manual has never shown these types. Only the two fields of `Status` led to them.

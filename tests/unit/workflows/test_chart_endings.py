@@ -17,7 +17,7 @@ from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
-from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin
+from etcdpilot.workflows.repair.foreign.pods import PodVolume
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from tests.unit.pod_evidence import (
     CRASHED,
@@ -30,6 +30,7 @@ from tests.unit.pod_evidence import (
     waiting,
 )
 from tests.unit.workflows.repair.broken_clusters import diagnosed
+from tests.unit.workflows.repair.runs import wait_for_unstarted
 
 CLUSTER = Cluster.at(ClientConfig(()))
 
@@ -79,14 +80,10 @@ def test_a_repair_that_has_failed_to_read_a_volume_does_not_advise_itself():
 
 
 @pytest.mark.parametrize("reason", ["ImagePullBackOff", "ImageInspectError"])
-async def test_a_rejoin_stops_waiting_for_an_image_that_cannot_be_pulled(monkeypatch, reason):
-    added = Mock(id=7, is_learner=True)
-    added.name = ""
-    monkeypatch.setattr("asyncio.sleep", AsyncMock())
-    monkeypatch.setattr(ChartRejoin, "entry", AsyncMock(return_value=added))
+async def test_a_rejoin_stops_waiting_for_an_image_that_cannot_be_pulled(reason):
     chart = Mock(pods=AsyncMock(return_value=[pod(2, waiting(reason))]))
     with pytest.raises(HostFailed, match="cannot be pulled"):
-        await ChartRejoin(Mock(**{"place.host": "m2"}), Mock(), chart).wait_until_voter(added)
+        await wait_for_unstarted(PodVolume(Mock(**{"place.host": "m2"}), chart))
 
 
 async def test_no_pod_stops_if_its_claim_was_deleted_after_the_diagnosis(monkeypatch):

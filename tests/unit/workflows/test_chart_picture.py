@@ -2,7 +2,7 @@
 
 from contextlib import nullcontext
 from copy import replace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
@@ -37,8 +37,8 @@ def volumes(monkeypatch):
     platform = chart_pods.ChartMembers
     monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
     monkeypatch.setattr(platform, "lock", nullcontext)
-    monkeypatch.setattr(platform, "open_quorum", lambda _: nullcontext((None, None)))
-    monkeypatch.setattr(platform, "serving", SERVING, raising=False)
+    monkeypatch.setattr(platform, "quorum_of", lambda *_: [SERVING])
+    monkeypatch.setattr(Cluster, "open", lambda _: nullcontext(MagicMock()))
     return volumes
 
 

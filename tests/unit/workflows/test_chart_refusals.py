@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from copy import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -60,11 +59,10 @@ def test_a_volume_that_a_killed_repair_has_blocked_is_read():
 
 
 async def test_nothing_joins_if_another_cluster_answers_after_the_diagnosis():
-    rival = nullcontext(Mock(**{"identity.cluster_id": "another"}))
-    platform = object.__new__(ChartMembers)
-    platform.cluster, platform.diagnosis = Mock(open=lambda: rival), Mock(evidence=failing(CRASHED))
+    platform, rival = object.__new__(ChartMembers), Mock(**{"identity.cluster_id": "another"})
+    platform.diagnosis = Mock(evidence=failing(CRASHED))
     with pytest.raises(StalePlanError):
-        await platform.rejoin(Mock(move=Mock(members=("etcd-0",))), Mock())
+        await platform.plan_rejoin(Mock(move=(None, ("etcd-0",))), rival)
 
 
 @pytest.mark.parametrize(

@@ -9,19 +9,21 @@ from contextlib import suppress
 from copy import replace
 from itertools import count
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.etcd.errors import NotYet
-from etcdpilot.hosts.data_directory.member_data import MemberData
+from etcdpilot.hosts.data_directory.member_data import LOOK, MemberData
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.rejoin_steps import AddEmptyMember
 from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner
-from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin
+from etcdpilot.workflows.repair.foreign.pods import PodVolume
 
 URLS = ("http://m:2380",)
 READY = {"metadata": {"name": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
@@ -35,8 +37,8 @@ class Release:
         self.others = [MemberEntry(x, "other", (), (), False) for x in range(working)]
         self.ids, self.steps, self.added = count(10), count(), []
         self.entry = self.new_entry()
-        (self.data / "member").mkdir(parents=True)
-        (self.data / "member/old").touch()
+        (self.data / "member/snap").mkdir(parents=True)
+        (self.data / "member/snap/db").touch()
 
     def new_entry(self, learner=False):
         return MemberEntry(next(self.ids), "", URLS, (), learner)
@@ -87,29 +89,30 @@ class Release:
     async def run(self, _doing, script, *words, stdin, seconds):
         command = ["sh", "-c", f"sync() {{ :; }}\n{script}", "sh", *words]
         said = await asyncio.to_thread(subprocess.check_output, command, input=stdin)
-        self.step()
+        if LOOK not in script:
+            self.step()
         return said
 
-    async def rejoin(self):
+    def context(self, *clients, working=2):
+        """Describe this release to the steps, which send their requests to `clients`."""
         options = {"initial-advertise-peer-urls": URLS[0]}
         place = MemberLocation("m", options, str(self.data), LogSource(), "m")
-        member, client = (
-            MemberData(self.run, place, str(self.volume)),
-            SimpleNamespace(cluster=self),
-        )
-        rejoin = ChartRejoin(member, client, self, len(self.others), is_since_11=self.chart >= 11)
-        others = Membership.from_states({str(x.id): MemberState.VOTING for x in self.others})
-        while True:
+        volume = PodVolume(MemberData(self.run, place, str(self.volume)), self, self.chart >= 11)
+        endpoints = dict(enumerate(clients or [SimpleNamespace(cluster=self)]))
+        connection = SimpleNamespace(endpoints=endpoints, client=lambda: Mock(at=lambda x: x))
+        voters = Membership.from_states(dict.fromkeys(map(str, range(working)), MemberState.VOTING))
+        known = {"volumes": {"m": volume}, "connection": connection, "before_step": voters}
+        return Mock(**known, added={}, clock=AsyncMock(), **{"state.read.return_value": ()})
+
+    async def rejoin(self):
+        context = self.context()
+        for attempt in count(1):
+            joiner = VolumeJoiner("m", URLS, self.chart >= 11, through=(0,), attempt=attempt)
             with suppress(StalePlanError):
-                for step in rejoin_steps(others, (), VolumeJoiner("m", URLS, self.chart >= 11)):
-                    await rejoin.take(step)
-                return rejoin.old_data[0]
-
-
-@pytest.fixture(autouse=True)
-def no_pauses(monkeypatch):
-    clock = SimpleNamespace(sleep=AsyncMock())
-    monkeypatch.setattr("etcdpilot.workflows.repair.foreign.rejoin.asyncio", clock)
+                for step in rejoin_steps(context.before_step, (), joiner):
+                    await VolumeRejoin(step, context).carry_out()
+                break
+        return context.kept_at
 
 
 @pytest.mark.parametrize("moment", [None, *range(7)])
@@ -120,7 +123,7 @@ async def test_it_joins_whenever_the_script_empties_the_volume(tmp_path, chart, 
     assert release.entry == MemberEntry(release.added[-1].id, "m", URLS, (), False)
     assert len(release.added) == (1 if moment is None else 2)
     assert release.added[-1].is_learner == (chart >= 11)
-    assert (tmp_path / aside / "old").exists()
+    assert (tmp_path / aside / "snap/db").exists()
 
 
 async def test_another_member_is_asked_if_one_goes_on_saying_unhealthy_cluster(tmp_path):
@@ -129,19 +132,14 @@ async def test_another_member_is_asked_if_one_goes_on_saying_unhealthy_cluster(t
     refusing = SimpleNamespace(
         cluster=SimpleNamespace(list=release.list, add=refuse, remove=refuse)
     )
-    member = SimpleNamespace(place=SimpleNamespace(peer_urls=URLS))
-    rejoin = ChartRejoin(member, refusing, release, working=2)
-    rejoin.others = [refusing, SimpleNamespace(cluster=release)]
-    (step,) = VolumeJoiner("m", URLS).admit(as_voter=False)
-    await rejoin.take(step)
+    context = release.context(refusing, refusing, SimpleNamespace(cluster=release))
+    await VolumeRejoin(AddEmptyMember("m", (0, 1, 2)), context).carry_out()
     assert release.added == [release.entry]
 
 
 async def test_no_voter_is_added_to_a_list_that_a_script_has_enlarged(tmp_path):
     release = Release(tmp_path, 10, working=3)
-    member = SimpleNamespace(place=SimpleNamespace(peer_urls=URLS))
-    rejoin = ChartRejoin(member, SimpleNamespace(cluster=release), release, working=2)
-    (step,) = VolumeJoiner("m", URLS).admit(as_voter=True)
+    step = AddEmptyMember("m", (0,), as_voter=True)
     with pytest.raises(StalePlanError):
-        await rejoin.take(step)
+        await VolumeRejoin(step, release.context(working=2)).carry_out()
     assert not release.added

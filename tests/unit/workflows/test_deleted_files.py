@@ -23,12 +23,12 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.repair.faults import INTERRUPTED
+from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.rebuild import files
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Chooser
 from etcdpilot.workflows.repair.report import RepairReport
-from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.workflows.repair.runs import unattended
 
 FILES = {"snap/db": "keys", "wal/1.wal": "older", "wal/2.wal": "newer"}

@@ -23,8 +23,8 @@ from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_st
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
-from tests.unit.data_copies import data_copy
 from tests.support.redating import redated
+from tests.unit.data_copies import data_copy
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member, start_of
 from tests.unit.start_evidence import BAD_WAL, EMPTY, LINES, all_down, one_down

@@ -15,9 +15,9 @@ from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of
 from etcdpilot.workflows.repair.report import RepairReport
-from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 
 

@@ -28,12 +28,12 @@ from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import BlockStarts
 from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.planning.repair.faults import INTERRUPTED
+from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.rebuild import files
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, Chooser
-from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.workflows.repair.runs import unattended
 
 URLS = {name: (f"http://{name}:2380",) for name in "bac"}  # b has the best data

@@ -30,12 +30,12 @@ from etcdpilot.observing.starts.kept_layout import time_in_name
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.records import GIVEN_UP, REPLACED_DATA
 from etcdpilot.state.restores import unfinished
+from etcdpilot.workflows.change.machine_locks import state_of_host
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.copy_sites import installed_sites
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.context.kept_copies import copies_in_state
 from etcdpilot.workflows.context.state_places import state_of
-from etcdpilot.workflows.repair.volume_change import state_of_host
 
 
 @dataclass(frozen=True)

@@ -31,6 +31,7 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.model.steps.move_in_steps import MoveInStep
 from etcdpilot.model.steps.node_steps import NodeStep
+from etcdpilot.model.steps.rejoin_steps import RejoinStep
 from etcdpilot.model.steps.release_steps import (
     ReleaseStep,
 )
@@ -53,7 +54,6 @@ from etcdpilot.model.steps.step_facts import (
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import UserStep
-from etcdpilot.model.steps.volume_steps import ChangeVolumes
 
 KEPT_COPY = "member.kept-"  # in a data directory: its files from before a start
 
@@ -461,7 +461,7 @@ Step = (
     | EmptyMembers
     | CorrectMembers
     | RenewInPlace
-    | ChangeVolumes
+    | RejoinStep
     | StopMembers
     | DisableService
     | StopForMaintenance

@@ -1,14 +1,22 @@
 """Plans the rejoin of a container or a chart's pod, of which etcdpilot changes only the volume."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from copy import replace
 from dataclasses import dataclass
 
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.model.steps.rejoin_steps import (
+    AddEmptyMember,
+    AwaitVote,
+    EmptyVolume,
+    RecreatePod,
+    RejoinStep,
+    StartEmptyMember,
+)
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.learners import learner_support_refusals
 from etcdpilot.planning.commands.corrections import WAS_READ
@@ -27,6 +35,8 @@ class VolumeJoiner(Joiner):
     peer_urls: tuple[str, ...]
     can_learn: bool = True
     keeps_volume: bool = True
+    through: tuple[str, ...] = ()  # members that work
+    attempt: int = 1
 
     def resumes_from(self, listed: MemberState) -> MemberState:
         """Treat the member as absent, so that an interrupted rejoin begins again.
@@ -36,37 +46,45 @@ class VolumeJoiner(Joiner):
         return MemberState.ABSENT
 
     def vacate(self, state: MemberState) -> Iterator[Step]:
-        """Return the step that renames the member's old data on its volume."""
-        return self.on_volume(VolumeAction.SET_ASIDE)
+        return self.on_volume(EmptyVolume)
 
     def admit(self, *, as_voter: bool) -> Iterator[Step]:
         """Yield the step that adds the member to etcd, or recreates its pod if it has no claim."""
-        action = VolumeAction.ADD if self.keeps_volume else VolumeAction.RECREATE
-        yield ChangeVolumes(action, (self.name,), as_voter)
+        kind = AddEmptyMember if self.keeps_volume else RecreatePod
+        yield kind(self.name, self.through, self.attempt, as_voter)
 
     def start(self, state: MemberState) -> Iterator[Step]:
-        """Return the step that starts the member with empty data."""
-        return self.on_volume(VolumeAction.START_EMPTY)
+        return self.on_volume(StartEmptyMember)
 
     def promote(self) -> Iterator[Step]:
-        """Return the step that waits for the new member, and makes it a voter."""
-        return self.on_volume(VolumeAction.PROMOTE)
+        return self.on_volume(AwaitVote)
 
-    def on_volume(self, action: VolumeAction) -> Iterator[Step]:
-        """Yield a step with this action, or nothing if the member's volume ends with its pod."""
+    def on_volume(self, kind: type[RejoinStep]) -> Iterator[Step]:
+        """Yield a step of this kind, or nothing if the member's volume ends with its pod."""
         if self.keeps_volume:
-            yield ChangeVolumes(action, (self.name,))
+            yield kind(self.name, self.through, self.attempt)
 
 
 def volume_plan(
-    inputs: PlanningInput, joiner: VolumeJoiner, *, has_old_id: bool, joins: bool
+    inputs: PlanningInput,
+    joiner: VolumeJoiner,
+    done: Sequence[Step] = (),
+    *,
+    joins: bool,
+    is_given_up: bool = False,
 ) -> Plan:
     """Plan the rejoin of a container or a pod, or only its removal unless it `joins`.
 
-    Both are refused unless etcd could add the member.
+    Both are refused unless etcd could add the member. Plan nothing if it is a working voter, unless
+    it still has the data that a person has given up. `done` has the steps of earlier plans.
     """
+    votes = inputs.observed.membership.state_of(joiner.name) is MemberState.VOTING
+    joiner = replace(joiner, attempt=1 + sum(isinstance(step, EmptyVolume) for step in done))
+    has_new_data = joiner.attempt > 1 if joiner.keeps_volume else bool(done)
+    if votes and (has_new_data or not is_given_up):  # it has recovered
+        return plan_of(inputs)
     departures = []
-    if has_old_id and joiner.name in inputs.entries:
+    if joiner.attempt == 1 and joiner.name in inputs.entries:
         departures.append(departure_of(joiner.name, inputs, "it must rejoin"))
     changes: list[Step] = [each.removal for each in departures]
     changes.append(AddLearner(joiner.name, joiner.peer_urls))

@@ -27,7 +27,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
-from etcdpilot.model.reports.copies import NO_COPIES, DataCopy
+from etcdpilot.model.reports.copies import NO_COPIES, Copies, DataCopy
 from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
@@ -60,6 +60,7 @@ from etcdpilot.workflows.change.voter_agreement import (
 
 if TYPE_CHECKING:
     from etcdpilot.model.consent import Consent
+    from etcdpilot.model.reports.copies import DataCopy
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
     from etcdpilot.model.state.installed import InstalledMember
@@ -69,7 +70,9 @@ if TYPE_CHECKING:
 STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
 
 
-async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) -> CheckedPlan:
+async def through_gate(
+    plan: Plan, context: ClusterContext, consent: Consent, read: Copies = NO_COPIES
+) -> CheckedPlan:
     """Check that a plan loses no write. Return it with protective steps, or with a refusal.
 
     The invariant: a write that one copy is known to have, and another lacks, is given up only with
@@ -78,7 +81,7 @@ async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) ->
 
     All keys of the voters are compared if a member joins, or if one that serves leaves
     (`voter_agreement.py`). For large databases, that may be left to the promotion
-    (`late_comparison.py`).
+    (`late_comparison.py`). `read` has the copies on volumes that only the caller could read.
     """
     affected = await affected_members(plan, context)
     if affected.closing:
@@ -98,13 +101,15 @@ async def through_gate(plan: Plan, context: ClusterContext, consent: Consent) ->
 
     evidence = None
     if late and may_wait:
-        evidence = await evidence_if_nothing_is_given_up(plan, affected, context)
+        evidence = await evidence_if_nothing_is_given_up(plan, affected, context, read)
     compares = evidence is None and bool(affected.filled or serving_and_set_aside(plan, affected))
     if evidence is None:
         effort = Effort.COMPLETE if compares else Effort.NONE
         # Only the volume of a history that is given up shows whether it needs a way back.
         mounts = bool(consent.keeps) and context.lock is not None
-        evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=mounts)
+        evidence = await evidence_for_plan(
+            context, affected, effort, plan, read, reads_volumes=mounts
+        )
     else:
         plan = with_late_comparison(plan, late)
 
@@ -166,13 +171,13 @@ async def read_beyond_members(
 
 
 async def evidence_if_nothing_is_given_up(
-    plan: Plan, affected: AffectedMembers, context: ClusterContext
+    plan: Plan, affected: AffectedMembers, context: ClusterContext, read: Copies
 ) -> ClusterEvidence | None:
     """Return the evidence without a comparison of keys, if the plan gives up no write."""
     hosts_of_replaced = map(plain_name, affected.removed)  # if they are replaced in place
     names = affected.set_aside.union(affected.removed, hosts_of_replaced)
     leaving = replace(affected, set_aside=names)
-    evidence = await evidence_for_plan(context, leaving, Effort.NONE, plan)
+    evidence = await evidence_for_plan(context, leaving, Effort.NONE, plan, read)
     return evidence if gives_up_no_write(plan, affected, evidence.copies) else None
 
 
@@ -333,6 +338,7 @@ async def evidence_for_plan(
     affected: AffectedMembers,
     effort: Effort = Effort.NONE,
     plan: Plan | None = None,
+    read: Copies = NO_COPIES,
     *,
     reads_volumes: bool = False,
 ) -> ClusterEvidence:
@@ -363,9 +369,9 @@ async def evidence_for_plan(
                 probes.append(installed_process(member, place))
     silent_members = await asyncio.gather(*probes)
     copies = await reader.take(silent_members)
-    in_volumes = {each.name for each in context.volume_copies}
+    in_volumes = {each.name for each in read}
     others = (each for each in copies if each.url or each.name not in in_volumes)
-    return replace(evidence, copies=copies.only(others) + context.volume_copies)
+    return replace(evidence, copies=copies.only(others) + read)
 
 
 def before_moves(places: Sequence[MemberLocation], steps: Sequence[object]) -> list[MemberLocation]:

@@ -2,18 +2,22 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import AbstractContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from pathlib import Path
 
 from etcdpilot.applying.host_lock import HeldLock
 from etcdpilot.hosts.concurrency import cancel_all
+from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, lock_state
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import MachineAccess
 from etcdpilot.model.state.locks import HeldBy, Ours
-from etcdpilot.state.lock import owner_line
+from etcdpilot.state.directory import LockedState, StateFolder, state_home
+from etcdpilot.state.lock import locked, owner_line
 
 NAME = "repair.in-place"  # no cluster has such a name
 
@@ -80,3 +84,27 @@ async def machines_locked(
     finally:
         await cancel_all(keeping)
         await locks.release()
+
+
+def volumes_locked(
+    members: Mapping[str, MemberData], home: Path | None = None, namespace: str = ""
+) -> AbstractContextManager[LockedState]:
+    """Lock the state directory on this machine that stands for the data of these members."""
+    return places_locked((member.place for member in members.values()), "repair", home, namespace)
+
+
+def places_locked(
+    places: Iterable[MemberLocation], doing: str, home: Path | None, namespace: str
+) -> AbstractContextManager[LockedState]:
+    """Lock the state directory on this machine that stands for these data directories.
+
+    It is named after the alphabetically first of their hosts, so that all commands on them take the
+    same lock.
+    """
+    host = min(each.host or "this machine" for each in places)
+    return locked(state_of_host(host, home, namespace), doing, datetime.now(UTC))
+
+
+def state_of_host(host: str, home: Path | None, namespace: str) -> StateFolder:
+    """Return the state directory on this machine for repairs of the data on a host, or in a pod."""
+    return StateFolder((home or state_home()) / "hosts" / namespace / (host or "this machine"))

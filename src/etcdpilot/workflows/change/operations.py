@@ -39,7 +39,10 @@ from etcdpilot.workflows.context.cluster_context import (
 from etcdpilot.workflows.context.machines import note_newcomers
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from etcdpilot.applying.executor import StepExecutor
+    from etcdpilot.drivers.member_volume import MemberVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -165,6 +168,7 @@ async def apply(
     *,
     compared: ComparedVoters | None = None,
     own_units: dict[str, list[FileToWrite]] | None = None,
+    volumes: Mapping[str, MemberVolume] | None = None,
     is_automatic: bool = False,
 ) -> AsyncGenerator[Event]:
     """Carry out the steps of an agreed plan, and yield an event as each begins and ends.
@@ -182,6 +186,7 @@ async def apply(
     note_newcomers(context.wanted, context.state)
     executor = make_executor(context, recorded, journal_of(context, is_automatic=is_automatic))
     executor.compared = compared or executor.compared
+    executor.volumes = volumes or {}
     if own_units is not None:
         executor.own_units = own_units
     executor.begin(agreed)
@@ -251,7 +256,6 @@ def make_executor(
     executor.is_repair = bool(context.repair_id)
     executor.installed = context.installed
     executor.save_snapshot = context.save_snapshot
-    executor.change_volumes = context.change_volumes
     return executor
 
 

@@ -172,8 +172,8 @@ async def checked_plan(
     elif plan.steps:
         from etcdpilot.workflows.change.gate import through_gate
 
-        checked = await through_gate(plan, context, change.consent)
-        plan = await with_room_to_join(checked.plan, context, change.rejoining)
+        checked = await through_gate(plan, context, change.consent, change.read_copies)
+        plan = await with_room_to_join(checked.plan, context, change.rejoining, change.volumes)
         if context.installed:
             plan = await with_peers_in_reach(plan, context, change.rejoining)
     if context.wanted.abilities.uses_ssh and not is_trial and not plan.changes_nothing:
@@ -301,6 +301,7 @@ async def follow_plan(
         show,
         compared=checked.compared,
         own_units=stage.own_units,
+        volumes=stage.change.volumes,
         is_automatic=stage.change.is_automatic,
     )
     async with aclosing(events):

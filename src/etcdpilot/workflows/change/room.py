@@ -40,6 +40,7 @@ from etcdpilot.model.units import size
 from etcdpilot.observing.members.member_status import ask_only
 
 if TYPE_CHECKING:
+    from etcdpilot.drivers.member_volume import MemberVolume
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.etcd.answers import MemberStatus
@@ -177,7 +178,12 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
     return replace(plan, refusals=await managed_room_refusals(demands, context, source.name))
 
 
-async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence[str] = ()) -> Plan:
+async def with_room_to_join(
+    plan: Plan,
+    context: ClusterContext,
+    later: Sequence[str] = (),
+    volumes: Mapping[str, MemberVolume] | None = None,
+) -> Plan:
     """Refuse the plan if a member that joins has no disk space for the leader's database.
 
     This covers the members that the plan starts empty, and those that rejoin `later`.
@@ -198,6 +204,7 @@ async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence
     if context.wanted.has_hosts:
         return replace(plan, refusals=await managed_room_refusals(demands, context))
     places = foreign_data(steps, context)
+    places.update((name, volume.data) for name, volume in (volumes or {}).items())
     requests = []
     for demand in demands:
         if data := places.get(demand.member):
@@ -214,7 +221,6 @@ def foreign_data(steps: Sequence[Step], context: ClusterContext) -> dict[str, Me
     places = {}
     for member in context.installed:
         places[member.name] = MemberData(member.machine.run, locate_member(member))
-    places.update(context.volumes)
     for step in steps:
         if not isinstance(step, EmptyMembers):
             continue

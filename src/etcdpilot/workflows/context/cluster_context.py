@@ -6,7 +6,7 @@ from __future__ import annotations
 __lazy_modules__ = ["etcdpilot.model.state.installed"]
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from copy import replace
 from dataclasses import dataclass, field
@@ -18,7 +18,6 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
-from etcdpilot.model.reports.copies import NO_COPIES, Copies
 from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import (
     ClientAccess,
@@ -40,12 +39,10 @@ from etcdpilot.workflows.context.state_places import state_of
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
     from etcdpilot.backups.save import Saved
-    from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.state.generations import Generation
     from etcdpilot.model.state.observation import Observation
     from etcdpilot.model.steps.steps import Step
-    from etcdpilot.model.steps.volume_steps import ChangeVolumes
     from etcdpilot.state.journal import Journal
 
 
@@ -71,10 +68,7 @@ class ClusterContext:
     external_identity: Identity | None = None  # as its members report it
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
-    change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     save_snapshot: Callable[[], Awaitable[Saved | None]] | None = None  # while a learner fills
-    volumes: Mapping[str, MemberData] = field(default_factory=dict)  # by member, for those steps
-    volume_copies: Copies = NO_COPIES  # of a chart, which only `repair` reads
     matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     access: ClientConfig | None = None  # the way to a cluster of which we have no records

@@ -294,6 +294,17 @@ class RepairRun:
         """
         return RepairDialog(self.user.dialog(), self.user.tell, self.report, saves)
 
+    async def execute(self, cluster: Cluster, change: Change, *, saves: bool) -> RepairDialog:
+        """Plan a change under the lock, ask, and take its steps. A dry run only shows the plan."""
+        from etcdpilot.workflows.change.execute import execute, preview
+
+        dialog = self.dialog(saves=saves)
+        if self.dry_run:
+            dialog.show_plan(await preview(cluster, change))
+        else:
+            await execute(cluster, change, dialog)
+        return dialog
+
     def as_repair(self, change: Change, repair: Repair) -> Change:
         """Return the change with the user's consent, marked as part of this run."""
         consent = replace(repair.consent, accepts_loss=self.may_start_with_loss)

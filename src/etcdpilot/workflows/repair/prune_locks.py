@@ -18,9 +18,8 @@ from etcdpilot.state.lock import locked
 from etcdpilot.workflows.backup.prune_copies import CopyPruner
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.change.key_lock import KeyLock
-from etcdpilot.workflows.change.machine_locks import machines_locked
+from etcdpilot.workflows.change.machine_locks import machines_locked, places_locked
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.repair.volume_change import places_locked
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.over_pods import FoundPods

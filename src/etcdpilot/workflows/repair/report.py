@@ -20,6 +20,7 @@ from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections, RenewInPlace
+from etcdpilot.model.steps.rejoin_steps import EmptyVolume
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
 from etcdpilot.workflows.repair.unshown_copies import UnshownCopies
@@ -125,7 +126,7 @@ class RepairReport:
             case MoveDataAside():
                 usual_place = step.wording.aside_place.format(path=step.path)
                 yield step.member, kept_at or usual_place
-            case KeepCopy() if kept_at:
+            case KeepCopy() | EmptyVolume() if kept_at:
                 yield step.member, kept_at
             case KeepDeletedFiles(is_repeated=False):
                 yield step.member, step.place

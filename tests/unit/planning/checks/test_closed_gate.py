@@ -13,6 +13,7 @@ from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
+from etcdpilot.model.steps.rejoin_steps import RecreatePod
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
     BlockStarts,
@@ -23,7 +24,6 @@ from etcdpilot.model.steps.restore_steps import (
 from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.members.membership import membership
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.proof import planned_steps
@@ -124,7 +124,7 @@ def test_a_member_that_serves_beside_the_quorum_is_not_spare(status, is_refused)
 
 
 def test_a_plan_says_that_an_empty_dir_is_not_kept():
-    (warning,) = stops.unkept_data_warnings(inputs(), [ChangeVolumes(VolumeAction.RECREATE, (A,))])
+    (warning,) = stops.unkept_data_warnings(inputs(), [RecreatePod(A)])
     assert f"No copy of the data of {A}" in warning
 
 

@@ -262,8 +262,7 @@ async def test_the_gate_reads_only_the_data_that_matters(
     monkeypatch.setattr(gate, "MemberReader", Mock(return_value=inventory))
     wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
     await gate.evidence_for_plan(
-        Mock(wanted=wanted, volume_copies=copies_of()),
-        AffectedMembers(frozenset(starting), frozenset({B})),
+        Mock(wanted=wanted), AffectedMembers(frozenset(starting), frozenset({B}))
     )
     inventory.places_of.assert_called_once_with(read)
 

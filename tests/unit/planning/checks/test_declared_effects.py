@@ -12,6 +12,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps import step_facts
 from etcdpilot.model.steps.correction_steps import CorrectMembers
 from etcdpilot.model.steps.move_in_steps import RetireOldPod
+from etcdpilot.model.steps.rejoin_steps import RecreatePod
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
@@ -21,7 +22,6 @@ from etcdpilot.model.steps.restore_steps import (
 )
 from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers, Step
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.planning.checks.copies import AffectedMembers, affected_members
 from etcdpilot.planning.checks.proof import planned_steps
 from tests.unit.planning.checks.inputs import A, inputs
@@ -63,10 +63,6 @@ def renaming(path):
     return CorrectMembers((A,), (MemberCorrection(None, edits, "", "/d", "/d/member/wal", A),))
 
 
-def on_volume(*actions):
-    return [ChangeVolumes(VolumeAction[each], (A,)) for each in actions]
-
-
 @pytest.mark.parametrize(
     ("steps", "expected"),
     [
@@ -82,7 +78,7 @@ def on_volume(*actions):
         ([DropV2Store("", "")], "dropped"),
         ([ActivateRestoredData((A,)), StartMembers((A,))], "abandoned"),
         ([BlockStarts((A,))], "abandoned closing"),
-        (on_volume("RECREATE"), "set_aside removed filled removed_first"),
+        ([RecreatePod(A)], "set_aside removed filled removed_first"),
         ([PrepareData((A,), "")], ""),
     ],
 )

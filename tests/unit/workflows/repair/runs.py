@@ -1,8 +1,10 @@
 """Builds runs of `repair`, with and without a person who answers."""
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
+from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.steps.rejoin_steps import AwaitVote
 from etcdpilot.workflows.repair.interface import RepairRun
 from tests.unit.workflows.repair.broken_clusters import outcome
 
@@ -27,3 +29,12 @@ def attended(options="", **changes):
 def asked(run):
     """Name the options that would have answered each question of the run."""
     return [outcome(call.args[0]) for call in run.user.ask.call_args_list]
+
+
+async def wait_for_unstarted(volume):
+    """Take the last step of a rejoin, for a learner that never starts."""
+    learner = Mock(id=7, is_learner=True)
+    learner.name = ""
+    context = MagicMock(volumes={"m": volume}, added={"m": Mock(member=learner)}, clock=AsyncMock())
+    context.connection.client().at().cluster.list = AsyncMock(return_value=Mock(members=[learner]))
+    await VolumeRejoin(AwaitVote("m", ("other",)), context).carry_out()

@@ -1,68 +1,31 @@
 """The last guards of a repair, after its move was chosen."""
 
 import os
-from contextlib import nullcontext
-from copy import replace
 from datetime import UTC, datetime
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
-from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
 from etcdpilot.workflows.backup import backups
+from etcdpilot.workflows.change import execute
 from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair import volume_change
 from etcdpilot.workflows.repair.dialog import RepairDialog
-from etcdpilot.workflows.repair.foreign import foreign_members, rejoin
+from etcdpilot.workflows.repair.foreign import foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.own import own_members
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import DAY, NOTHING_TO_DO, NOW
-from tests.unit.planning.checks.inputs import A, inputs, status
 from tests.unit.start_evidence import one_down, seen
-from tests.unit.tables import cases
 from tests.unit.workflows.repair.broken_clusters import M2, cluster_of, diagnosed, fault, three
 from tests.unit.workflows.repair.runs import unattended
 
 REPLACE = Repair(fault(), Remedy(), Command("member replace m2"), move=Move(Cure.REJOIN, ("m2",)))
-
-
-@cases(
-    "cure, states, state, removes, empties",
-    {
-        "it is down": (Cure.REJOIN, "dvv", {}, True, True),
-        "it only leaves": (Cure.REMOVE, "dvv", {}, True, False),
-        "it votes again": (Cure.REJOIN, "vvv", {}, False, False),
-        "it votes, but was given up": (Cure.REJOIN, "vvv", {"is_given_up": True}, True, True),
-        "it votes with its new data": (
-            Cure.REJOIN,
-            "vvv",
-            {"is_given_up": True, "old_data": ["old"]},
-            False,
-            False,
-        ),
-    },
-)
-async def test_a_volume_is_emptied_only_after_its_member_has_left(
-    monkeypatch, cure, states, state, removes, empties
-):
-    observed = inputs(states=states, answers=[None, status(1), status(2)])
-    monkeypatch.setattr(rejoin, "look", AsyncMock(return_value=observed))
-    data = MemberData(AsyncMock(return_value=b""), replace(seen(1).location, name=A))
-    joining = VolumeRejoin(data, None, None, **state)
-    plan = await joining.plan(cure, Mock(wanted=observed.wanted))
-    assert joining.working == 2
-    expected = [RemoveMember] * removes + [ChangeVolumes] * len(JOINING) * empties
-    assert [type(each.step) for each in plan.steps] == expected
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
@@ -87,12 +50,11 @@ async def test_a_dry_run_changes_no_unit_of_others(monkeypatch, dry_run):
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
-async def test_a_dry_run_changes_no_volume(monkeypatch, dry_run):
-    monkeypatch.setattr(volume_change, "run_external_stage", AsyncMock())
-    monkeypatch.setattr(volume_change, "plan_if_allowed", AsyncMock(return_value=NOTHING_TO_DO))
-    monkeypatch.setattr(volume_change, "recorded", lambda *_: nullcontext())
-    await volume_change.follow(Mock(), None, unattended(dry_run=dry_run), REPLACE)
-    assert volume_change.run_external_stage.called is not dry_run
+async def test_a_dry_run_executes_no_change(monkeypatch, dry_run):
+    monkeypatch.setattr(execute, "execute", AsyncMock())
+    monkeypatch.setattr(execute, "preview", AsyncMock(return_value=NOTHING_TO_DO))
+    await unattended(dry_run=dry_run).execute(Mock(), Change("repair"), saves=True)
+    assert execute.execute.called is not dry_run
 
 
 async def test_a_repair_saves_one_snapshot_and_deletes_no_earlier_one(monkeypatch, tmp_path):

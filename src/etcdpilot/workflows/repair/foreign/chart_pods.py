@@ -19,7 +19,6 @@ from etcdpilot.diagnosing.pods.pod_faults import (
     needs_volumes,
 )
 from etcdpilot.diagnosing.pods.pod_rollouts import going_back
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.lock import held_anyway
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
@@ -37,12 +36,12 @@ from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.pods.pod_groups import workload_of
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.faults import INTERRUPTED
+from etcdpilot.planning.repair.volumes import VolumeJoiner
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.chart_lock import chart_locked
-from etcdpilot.workflows.repair.foreign.pod_rejoin import ChartRejoin, EmptyDirRejoin
-from etcdpilot.workflows.repair.foreign.pods import ChartRepair
+from etcdpilot.workflows.repair.foreign.pods import ChartRepair, PodVolume
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers, rebuild_for_rejoin
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.plans_on_files import Confirm
@@ -249,8 +248,10 @@ class ChartMembers(VolumeMembers):
 
         A quorum is no proof that the others have their writes.
         """
-        async with self.open_quorum() as (_, client):
-            judged = await volumes.judged_copies(client, self.serving, unusable)
+        async with self.cluster.open() as context:
+            working, connection = self.quorum_of(context)[0], context.connection
+            client = connection.client().at(connection.endpoints[working.name])
+            judged = await volumes.judged_copies(client, working, unusable)
         serving, *copies = judged
         evidence = self.diagnosis.evidence
         self.facts = replace(self.facts, volume_copies=judged.only(copies))
@@ -336,16 +337,19 @@ class ChartMembers(VolumeMembers):
         if member.name in self.unusable:
             yield repair
 
-    def rejoin_of(self, name: str, client: CoreClient) -> ChartRejoin:
-        """Return the object that carries out this pod's rejoin, on its claim or its emptyDir."""
+    def volume_of(self, name: str) -> PodVolume:
         assert self.volumes is not None
-        chart, is_since_11 = self.volumes.chart, self.manager.is_since_11
-        kind = ChartRejoin if self.volumes.has_claims else EmptyDirRejoin
+        ends_last = self.manager.is_since_11 and self.volumes.has_claims
+        return PodVolume(self.data[name], self.volumes.chart, ends_last)
+
+    def joiner_of(self, name: str) -> VolumeJoiner:
+        """Describe this pod's rejoin, on its claim or its emptyDir."""
+        assert self.volumes is not None
         # If a learner passed the readiness probe, a rollout would delete a voter's emptyDir.
         prefers_voter = not (self.volumes.has_claims or self.picture.has_single_voter)
         can_learn = self.manager.can_learn and not prefers_voter
-        member = self.data[name]
-        return kind(member, client, chart, can_learn=can_learn, is_since_11=is_since_11)
+        urls = self.data[name].place.peer_urls
+        return VolumeJoiner(name, urls, can_learn, keeps_volume=self.volumes.has_claims)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Make a repair, or wait for the rollout.

@@ -5,7 +5,6 @@ from copy import replace
 from dataclasses import dataclass
 
 from etcdpilot.diagnosing.database.histories import answering_copies
-from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, MemberData
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.model.edits import FileEdit
@@ -14,9 +13,9 @@ from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, S
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.commands.rebuild import unfinished_stamp
 from etcdpilot.planning.repair.faults import have_all_moved
+from etcdpilot.planning.repair.volumes import VolumeJoiner
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import locate_member
-from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.foreign.volume_members import VolumeMembers
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.files import look
@@ -45,12 +44,25 @@ class EngineSupervisor:
 
 
 @dataclass
-class ContainerRejoin(VolumeRejoin):
-    """Lets a member in a container rejoin with empty data, and notices if it crash-loops."""
+class ContainerVolume:
+    """Is the `MemberVolume` of a container, and notices if that crash-loops."""
 
-    supervisor: EngineSupervisor
+    data: MemberData
+    member: ForeignMember
     process: str = ""
     misses: int = 0  # looks that have found no process, or a new one
+
+    async def before_emptying(self) -> None:
+        await self.member.stop()
+
+    async def after_emptying(self) -> None:
+        """Do nothing: a stopped container runs no script."""
+
+    async def start(self) -> None:
+        await self.member.start()
+
+    async def is_ready(self) -> bool:
+        return True
 
     async def obstacle(self) -> str:
         """Say that the member keeps exiting, once its process was missing or new too often.
@@ -58,8 +70,7 @@ class ContainerRejoin(VolumeRejoin):
         Each call looks at the process once. Until more than `MOST_MISSES` looks have missed, return
         "".
         """
-        member = ForeignMember(self.supervisor.members[self.member.place.name])
-        before, self.process = self.process, await member.process()
+        before, self.process = self.process, await self.member.process()
         if not self.process or self.process != before:
             self.misses += 1
         return "it keeps exiting, also without its old data" if self.misses > MOST_MISSES else ""
@@ -156,10 +167,12 @@ class ContainerMembers(VolumeMembers):
             rules = replace(rules, peer_urls=PeerUrls.OPTIONS)
         return self.site(self.data, EngineSupervisor(members, kills=self.may_be_killed), rules, run)
 
-    def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
-        """Return the object that carries out this container's rejoin."""
+    def volume_of(self, name: str) -> ContainerVolume:
+        member = next(each for each in self.cluster.config.installed if each.name == name)
+        return ContainerVolume(self.data[name], ForeignMember(member))
+
+    def joiner_of(self, name: str) -> VolumeJoiner:
+        """Use the name in the member's options. The member list may have only its ID."""
         member = self.by_name[name].installed
         assert member is not None
-        supervisor = EngineSupervisor({member.name: member})
-        data = self.data[member.name]
-        return ContainerRejoin(data, client, supervisor, can_learn=self.picture.can_learn)
+        return super().joiner_of(member.name)

@@ -35,6 +35,7 @@ from etcdpilot.state.given_up import close_given_up, note_given_up
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.kept_copies import SET_ASIDE_FOLDER
@@ -44,7 +45,6 @@ from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
 from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
 from etcdpilot.workflows.repair.report import RepairReport
-from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 # $1 the name of a file that was sent.
 PUBLISH = 'mv -T -- "$new/$1" "$data/$1" && rm -rf -- "$new" && sync -f -- "$data"'

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 from copy import replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 
@@ -17,12 +18,13 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import Copies, DataCopy, judged
+from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.pod_manager import helm_values
+from etcdpilot.model.spec.pod_manager import REJOINING, helm_values
 from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, search_for
-from etcdpilot.observing.pods.pod_groups import etcd_container, find_group
+from etcdpilot.observing.pods.pod_groups import etcd_container, find_group, with_etcd
 from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_point
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
@@ -34,8 +36,47 @@ from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.files import look
 
+MOST_FAILED_PULLS = 30  # looks, one each second: a registry may fail only once
 ROLLOUT_LOOKS = 150  # for each pod
 ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+
+
+@dataclass
+class PodVolume:
+    """Is the `MemberVolume` of a chart's pod, in an order that its scripts cannot spoil.
+
+    A stop hook removes the member, so the pod ends before that is added. The next pod crashes until
+    it has its WAL. Since chart 11 it would hang, but has no hook, so a pod with a claim ends last.
+    """
+
+    data: MemberData
+    chart: ChartPods
+    ends_last: bool = False
+    failed_pulls: int = 0
+
+    async def before_emptying(self) -> None:
+        """Note the rejoin on the StatefulSet."""
+        await self.chart.mark(REJOINING)
+
+    async def after_emptying(self) -> None:
+        if not self.ends_last:
+            await self.chart.renew(self.data.place.host)
+
+    async def start(self) -> None:
+        """Free the volume of its temporary pod, so that the member starts."""
+        await self.chart.release(self.data.place.host)
+        if self.ends_last:
+            await self.chart.renew(self.data.place.host)
+
+    async def obstacle(self) -> str:
+        """Say that the pod's image cannot be pulled, once too many looks have shown that."""
+        pods = (report_of(each, "", ()) for each in with_etcd(await self.chart.pods()))
+        own = (pod for pod in pods if pod.name == self.data.place.host)
+        self.failed_pulls += any(each.condition is PodCondition.NO_IMAGE for each in own)
+        return "its image cannot be pulled" if self.failed_pulls > MOST_FAILED_PULLS else ""
+
+    async def is_ready(self) -> bool:
+        return self.data.place.host in ready_names(await self.chart.pods())
 
 
 class ChartRepair:

@@ -32,6 +32,7 @@ from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.planning.repair.classifier import may_recover
 from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
 from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.control_planes import ControlPlanes
 from etcdpilot.workflows.repair.foreign.foreign_edits import edits_before_start
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
@@ -44,7 +45,6 @@ from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.files import look
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import SERVICES, RebuildSite
-from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 INSTALLING = "etcdpilot installs members only with a cluster file. To write one, and use the hosts:"
 LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"

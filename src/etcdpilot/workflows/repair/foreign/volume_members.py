@@ -1,31 +1,32 @@
 """Holds what the repairs of containers and charts share: rejoins and rebuilds on volumes."""
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
+from copy import replace
 from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.drivers.member_volume import MemberVolume
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NO_SAFE_REJOIN, REPAIR, STOPS_CLUSTER, Means, NextStep, Repair
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.planning.commands.external_members import with_newcomer
 from etcdpilot.planning.repair.classifier import Wishes
 from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of
+from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from etcdpilot.state.directory import LockedState
-from etcdpilot.state.given_up import note_place
-from etcdpilot.state.lock import locked
-from etcdpilot.workflows.change.cluster_lock import hosts_locked
-from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
+from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.machine_locks import volumes_locked
+from etcdpilot.workflows.change.planning_input import look
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.volume_change import follow, volumes_locked
 
 
 class VolumeMembers(ForeignMembers, ABC):
@@ -44,11 +45,12 @@ class VolumeMembers(ForeignMembers, ABC):
         """
 
     @abstractmethod
-    def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
-        """Return the object that carries out this member's rejoin.
+    def volume_of(self, name: str) -> MemberVolume:
+        """Return the volume of this member, and how its manager lets it rejoin."""
 
-        `client` leads to one that works.
-        """
+    def joiner_of(self, name: str) -> VolumeJoiner:
+        """Describe this member's rejoin for the planner."""
+        return VolumeJoiner(name, self.data[name].place.peer_urls, self.picture.can_learn)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repairs that could make this move: edits, then a rejoin or rebuild on volumes.
@@ -112,75 +114,52 @@ class VolumeMembers(ForeignMembers, ABC):
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
         """Let one member rejoin, or rebuild the cluster on the volumes of all."""
 
-    @asynccontextmanager
-    async def open_quorum(
-        self, without: str = ""
-    ) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
-        """Open the diagnosed cluster, with a client for a member that had a leader.
+    def quorum_of(self, context: ClusterContext, without: str = "") -> list[DataCopy]:
+        """Return the answers of the members of the opened cluster that had the same leader.
 
-        That is never `without`, and one that is about to stop only if there is no other. Its copy
-        is noted in `serving`. Raise StalePlanError if this cluster has no such member any more.
+        They are never `without`, and those that are about to stop come last. Raise StalePlanError
+        if this cluster has no such member any more.
         """
-        async with self.cluster.open() as context:
-            connection = context.connection
-            copies = answering_copies(self.diagnosis.evidence)
-            for copy in sorted(copies, key=lambda each: each.name in self.about_to_stop):
-                is_same = copy.leader and copy.cluster_id == context.identity.cluster_id
-                endpoint = connection.endpoints.get(copy.name)
-                if is_same and copy.name != without and endpoint:
-                    self.serving = copy
-                    yield context, connection.client().at(endpoint)
-                    return
-        raise StalePlanError("Another cluster answers now.", remedy="Run this command again.")
+        copies = [
+            copy
+            for copy in answering_copies(self.diagnosis.evidence)
+            if copy.leader and copy.cluster_id == context.identity.cluster_id
+            if copy.name != without and copy.name in context.connection.endpoints
+        ]
+        if not copies:
+            raise StalePlanError("Another cluster answers now.", remedy="Run this command again.")
+        copies.sort(key=lambda each: each.name in self.about_to_stop)
+        return [copy for copy in copies if copy.leader == copies[0].leader]
 
-    def followers_of_same_leader(
-        self, connection: ClusterConnection, *, without: str
-    ) -> list[CoreClient]:
-        """Return a client for each other member of the quorum that `open_quorum` has chosen."""
-        serving, clients = self.serving, []
-        for copy in answering_copies(self.diagnosis.evidence):
-            is_same = (copy.cluster_id, copy.leader) == (serving.cluster_id, serving.leader)
-            endpoint = connection.endpoints.get(copy.name)
-            if is_same and endpoint and copy.name not in (without, serving.name):
-                clients.append(connection.client().at(endpoint))
-        return clients
+    async def plan_rejoin(self, repair: Repair, context: ClusterContext) -> Plan:
+        """Observe the cluster, and plan the rejoin or the removal of the move's member."""
+        cure, (name,) = repair.move
+        through = tuple(copy.name for copy in self.quorum_of(context, without=name))
+        joiner = replace(self.joiner_of(name), through=through)
+        wanted = with_newcomer(context.wanted, joiner.name, joiner.peer_urls)
+        context.wanted = context.hosts.wanted = wanted
+        is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
+        inputs, joins = await look(context), cure is Cure.REJOIN
+        return volume_plan(inputs, joiner, context.done, joins=joins, is_given_up=is_given_up)
 
     async def rejoin(self, repair: Repair, run: RepairRun) -> None:
-        """Let the move's member rejoin, or remove it, under the locks. Report its old data."""
-        name = repair.move.members[0]
-        async with self.open_quorum(name) as (opened, client), AsyncExitStack() as held:
-            rejoin = self.rejoin_of(name, client)
-            rejoin.others = self.followers_of_same_leader(opened.connection, without=name)
-            rejoin.is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
-            had_data = rejoin.keeps_volume and (await rejoin.member.look()).files
-            state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))
-            opened.change_volumes = partial(take_and_note, rejoin, name, state)
-            if rejoin.keeps_volume:
-                opened.volumes = self.data
-            opened.volume_copies = self.facts.volume_copies
-            if not run.dry_run:
-                await held.enter_async_context(hosts_locked(opened, state))
-            try:
-                await follow(
-                    with_lock(opened, state), partial(rejoin.plan, repair.move.cure), run, repair
-                )
-            finally:
-                if opened.done:
-                    run.attempts.beside_quorum.append(repair.move)
-                if had_data and rejoin.old_data:
-                    run.report.kept.append((rejoin.member.place.name, rejoin.old_data[0]))
+        """Let the move's member rejoin, or remove it. A dry run only shows the plan."""
+        change = Change(
+            "repair",
+            partial(self.plan_rejoin, repair),
+            goal=Goal.STOP,
+            volumes={name: self.volume_of(name) for name in self.data},
+            read_copies=self.facts.volume_copies,
+        )
+        steps_before = len(run.report.steps)
+        try:
+            await run.execute(self.cluster, run.as_repair(change, repair), saves=True)
+        finally:
+            if len(run.report.steps) > steps_before:
+                run.attempts.beside_quorum.append(repair.move)
 
 
 def rebuild_for_rejoin(cause: Finding) -> Repair:
     """Return the rebuild of a serving cluster that no member can safely rejoin."""
     remedy = Remedy(NO_SAFE_REJOIN, f"{STOPS_CLUSTER} To rebuild it:", REPAIR.plus("--rebuild"))
     return Repair(cause, remedy, REPAIR, means=Means.DATA, stops_quorum=True)
-
-
-async def take_and_note(
-    rejoin: VolumeRejoin, name: str, state: LockedState, step: ChangeVolumes
-) -> None:
-    """Take a step of a rejoin, and record where it has put the member's own data."""
-    await rejoin.take(step)
-    if step.action is VolumeAction.SET_ASIDE and rejoin.old_data:
-        note_place(state, name, rejoin.old_data[0], rejoin.member.place.name)

@@ -4,7 +4,6 @@ from contextlib import nullcontext
 from copy import replace
 from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
-from etcdpilot.diagnosing.database.histories import answering_copies
 from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
@@ -17,7 +16,6 @@ from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.planning.repair.classifier import with_wishes
-from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.foreign import foreign_members, volume_members
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of
 from etcdpilot.workflows.repair.interface import Attempts
@@ -251,12 +249,14 @@ async def test_a_cluster_that_has_recovered_is_not_rebuilt(monkeypatch, before, 
         ),
     },
 )
-async def test_a_rejoin_goes_through_a_member_of_the_quorum(monkeypatch, first, leaving, helper):
-    context = MagicMock(**{"identity.cluster_id": "c1"})
-    monkeypatch.setattr(Cluster, "open", lambda _: nullcontext(context))
+async def test_a_rejoin_goes_through_a_member_of_the_quorum(first, leaving, helper):
     platform = await containers(cluster_evidence(first))
-    async with platform.open_quorum(leaving):
-        assert platform.serving.name == helper
+    assert platform.quorum_of(opened(), leaving)[0].name == helper
+
+
+def opened():
+    endpoints = dict.fromkeys(("m1", "m2", "m3"))
+    return MagicMock(**{"identity.cluster_id": "c1", "connection.endpoints": endpoints})
 
 
 @cases(
@@ -267,22 +267,16 @@ async def test_a_rejoin_goes_through_a_member_of_the_quorum(monkeypatch, first, 
         "another history": (("m1",), True),
     },
 )
-async def test_a_rejoin_is_locked_and_gives_up_a_voter_only_by_choice(
-    monkeypatch, keeps, is_given_up
-):
-    for name in ("locked", "hosts_locked", "with_lock"):
-        monkeypatch.setattr(volume_members, name, MagicMock())
-    monkeypatch.setattr(volume_members, "follow", AsyncMock())
-    platform, joining = await containers(one_down(EMPTIED)), Mock(keeps_volume=False)
-    platform.open_quorum = lambda _: nullcontext((Mock(), None))
-    platform.serving = next(iter(answering_copies(platform.diagnosis.evidence)))
-    platform.rejoin_of = lambda *_: joining
-    await platform.rejoin(
-        Repair(fault(), Remedy(), consent=Consent(keeps), move=REJOIN), unattended()
-    )
-    assert joining.is_given_up is is_given_up
-    assert len(joining.others) == 1  # the third member, which may accept what the first refuses
-    volume_members.hosts_locked.assert_called_once()
+async def test_a_rejoin_gives_up_a_voter_only_by_choice(monkeypatch, keeps, is_given_up):
+    monkeypatch.setattr(volume_members, "with_newcomer", Mock())
+    monkeypatch.setattr(volume_members, "look", AsyncMock())
+    monkeypatch.setattr(volume_members, "volume_plan", Mock())
+    platform = await containers(one_down(EMPTIED))
+    repair = Repair(fault(), Remedy(), consent=Consent(keeps), move=REJOIN)
+    await platform.plan_rejoin(repair, opened())
+    planned = volume_members.volume_plan.call_args
+    assert planned.kwargs["is_given_up"] is is_given_up
+    assert planned.args[1].through == ("m1", "m3")  # the second may accept what the first refuses
 
 
 async def test_only_members_without_a_quorum_lose_their_grace_period():

@@ -31,10 +31,10 @@ from etcdpilot.workflows.backup.survivors import (
     SalvageRequest,
     salvage_copies,
 )
+from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.context.inventory import Inventory
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
-from etcdpilot.workflows.repair.volume_change import volumes_locked
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
