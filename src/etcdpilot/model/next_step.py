@@ -93,10 +93,58 @@ class Means(Enum):
     TLS_CHANGE = auto()  # the others finish a change of `tls.mode`
 
 
-class Repair(Struct, frozen=True):
-    """Describes a change that `repair` can make: its `edits` of files, followed by its `command`.
+class Deed(Enum):
+    """Names a change that a repair can ask for. Its value is how a person would type it."""
 
-    `cause` is the finding that it cures, and `remedy` only words it for people. Unless it is the
+    APPLY = "apply"
+    UP = "up"
+    RESTART = "restart"
+    DEFRAGMENT = "defrag"
+    COMPACT_OLD = "recover nospace"
+    COMPACT_ALL = "recover nospace --keep-history 0"
+    DISARM = "repair"  # it has no command of its own
+    REMOVE_MEMBER = "member remove"
+    REPLACE_MEMBER = "member replace"
+    UPDATE_MEMBER = "member update"
+    PROMOTE = "member promote"
+    RENEW = "pki renew"
+    RESCUE = "pki rescue"
+    RESCUE_WITH_NEW_CA = "pki rescue --new-ca"
+    ROTATE_CA = "pki rotate-ca"
+    RESET_PASSWORD = "recover password"
+    RECOVER_QUORUM = "recover quorum"
+    RECOVER_DATA = "recover data"
+    RESTORE_LATEST = "restore latest"
+    FINISH_RESTORE = "restore"
+
+
+class Request(Struct, frozen=True):
+    """Describes the change that a repair makes. Its command is derived, and only for people."""
+
+    deed: Deed
+    member: str = ""
+    host: str = ""  # or a peer URL
+    lost: tuple[str, ...] = ()
+    awaits_host: bool = False  # a person has yet to name one
+
+    @property
+    def verb(self) -> str:
+        """Return the name of its change, as the lock and the records have it."""
+        return Command.recorded(self.deed.value).verb
+
+    @property
+    def command(self) -> Command:
+        command = Command.recorded(self.deed.value)
+        if self.deed in (Deed.REMOVE_MEMBER, Deed.REPLACE_MEMBER, Deed.UPDATE_MEMBER):
+            command = command.plus("{}", [each for each in (self.member, self.host) if each])
+            return command.plus("HOST") if self.awaits_host else command
+        return command.option("--member", self.member).option("--lost", *self.lost)
+
+
+class Repair(Struct, frozen=True):
+    """Describes a change that `repair` can make: its `edits` of files, followed by its `request`.
+
+    `cause` is the finding that it cures, and `remedy` and `command` only word it. Unless it is the
     answer to a question, it loses no write and needs no decision.
     """
 
@@ -115,10 +163,16 @@ class Repair(Struct, frozen=True):
     means: Means = Means.PLAN
     single: Command | None = None  # its own command, if the advice names `repair` instead
     stops_quorum: bool = False  # a rebuild in place of a rejoin, which no other answer allows
+    request: Request | None = None
+
+    @classmethod
+    def asking(cls, cause: Finding, request: Request, purpose: str = "", loses: str = "") -> Self:
+        """Make a repair that carries out a request, and advises its command."""
+        return replace(cls.by(cause, request.command, purpose, loses), request=request)
 
     @classmethod
     def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:
-        """Make a repair that runs a command. Its label gives the `purpose`, and what it `loses`.
+        """Make a repair that advises a command. Its label gives the `purpose`, and what it `loses`.
 
         Without a `purpose`, the label has the standard one of that command.
         """
@@ -135,6 +189,10 @@ class Repair(Struct, frozen=True):
     def through(cls, means: Means, cause: Finding, purpose: str) -> Self:
         """Make a repair without a command of its own, such as a rebuild in place."""
         return replace(cls.by(cause, REPAIR, purpose), means=means)
+
+    @property
+    def deed(self) -> Deed | None:
+        return self.request.deed if self.request else None
 
     @property
     def member_edits(self) -> tuple[MemberEdit, ...]:

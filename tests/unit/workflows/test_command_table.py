@@ -23,6 +23,7 @@ from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.next_step import RESTORES, Deed, Request
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.planning.commands import open_operations
@@ -36,6 +37,7 @@ from etcdpilot.workflows.commands.table import (
 )
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
+from etcdpilot.workflows.repair.moves import change_of
 from tests.support.states import writing
 from tests.unit.planning import kubeadm_inputs
 from tests.unit.workflows.sample_changes import file
@@ -141,6 +143,21 @@ def from_command_line(line, cluster):
 def from_dashboard(action, cluster):
     watched = SimpleNamespace(chosen=cluster, choose=lambda: cluster, root=cluster.state)
     return enter(change_for(action, watched))
+
+
+OF_A_MEMBER = {
+    Deed.RESTART: ("etcd-1",),
+    Deed.REMOVE_MEMBER: ("etcd-1",),
+    Deed.REPLACE_MEMBER: ("etcd-1", "10.0.0.9"),
+    Deed.UPDATE_MEMBER: ("etcd-1", "10.0.0.9"),
+}
+
+
+@pytest.mark.parametrize("deed", [x for x in Deed if Request(x).verb not in (*RESTORES, "repair")])
+def test_the_command_that_a_repair_prints_makes_the_change_of_its_request(deed, cluster):
+    request = Request(deed, *OF_A_MEMBER.get(deed, ()))
+    typed = from_command_line(" ".join(request.command.words), cluster)
+    assert contents(change_of(request, cluster)) == typed
 
 
 @pytest.mark.parametrize("plain", VARIANTS)

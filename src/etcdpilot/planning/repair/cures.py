@@ -4,15 +4,21 @@ Each plan touches only the members of its move, so no other fault and no unfinis
 refuse it.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from copy import replace
 from itertools import chain
 
+from msgspec import Struct
+
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.next_step import USE_REPAIR, Deed, Means, Repair
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.repair_picture import Cure, Picture, Seat
 from etcdpilot.model.spec.files import Text
 from etcdpilot.model.spec.revocations import RevocationList
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step, WriteFiles
 from etcdpilot.planning.checks.certificates import authority_steps, unaccepted_peer_refusals
@@ -27,7 +33,7 @@ from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands.apply import converging_plan, preliminary_plan, with_differences
 from etcdpilot.planning.commands.rotation import LEAF, files_of_kind
 from etcdpilot.planning.commands.up import opt_outs_of_a_move
-from etcdpilot.planning.converge.encryption import tls_migration_refusals
+from etcdpilot.planning.converge.encryption import needs_tls_migration, tls_migration_refusals
 from etcdpilot.planning.converge.existing_cluster import change_steps
 from etcdpilot.planning.converge.members import (
     OwnJoiner,
@@ -49,6 +55,70 @@ from etcdpilot.planning.converge.returned import (
 )
 from etcdpilot.planning.converge.revocations import rewriting_steps
 from etcdpilot.planning.converge.services import enable_steps
+
+OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
+
+
+def is_narrow(repair: Repair) -> bool:
+    """Tell whether a repair has a plan of its own that touches only the members of its move.
+
+    Those are a start by `apply`, setting data aside, and changes of the membership. The command is
+    then only how a person would do it by hand.
+    """
+    is_start = repair.move.cure is Cure.START and repair.deed is Deed.APPLY
+    return is_start or repair.move.cure in (*OF_MEMBERS, Cure.SET_ASIDE)
+
+
+class ChosenMove(Struct, frozen=True):
+    """Holds a narrow repair, with the observation and the picture at which it was chosen."""
+
+    repair: Repair
+    chosen_from: PlanningInput
+    picture: Picture
+
+    def plan(self, inputs: PlanningInput, done: Sequence[Step]) -> Plan:
+        """Plan the start, removal, rejoin or setting aside, without what is `done` already.
+
+        A member cannot join during a change of `tls.mode`. The plan then finishes that change if
+        the user has allowed it, and otherwise only removes the member.
+        """
+        request, (cure, names) = self.repair.request, self.repair.move
+        if cure is Cure.SET_ASIDE:
+            return set_aside_plan(inputs)
+        if cure is Cure.START:
+            started: set[str] = set()
+            for step in done:
+                if isinstance(step, StartMembers):
+                    started.update(step.members)
+            return start_plan(inputs, tuple(name for name in names if name not in started))
+        has_no_host = request and (request.deed is Deed.REMOVE_MEMBER or request.awaits_host)
+        has_joined = any(isinstance(step, PromoteLearner) for step in done)
+        joins = not (cure is Cure.REMOVE or has_no_host or has_joined)
+        leaving = self.leaving_id(inputs)
+        if joins and needs_tls_migration(inputs):
+            joins = False
+            if self.repair.means is Means.TLS_CHANGE:  # the user has allowed it
+                return tls_migration_plan(inputs, names[0])
+        return rejoin_plan(inputs, leaving, names[0] if joins else "")
+
+    def leaving_id(self, inputs: PlanningInput) -> str:
+        """Return the ID of the member that the move removes, or an empty text if it removes none.
+
+        A learner whose data may be sound stays for a rejoin or promotion, and goes on joining.
+        Raise StalePlanError if the member was no working voter when the move was chosen, and is one
+        now.
+        """
+        cure, (name,) = self.repair.move
+        member, entry = self.picture.member(name), self.chosen_from.entries.get(name)
+        goes_on = member.seat is Seat.LEARNER and member.may_have_data and not self.repair.loses
+        if entry is None or (goes_on and cure in (Cure.REJOIN, Cure.PROMOTE)):
+            return ""
+        now = {
+            inputs.entries[each].id for each in voting(inputs.observed) if each in inputs.entries
+        }
+        if entry.id in now and name not in voting(self.chosen_from.observed):
+            raise StalePlanError(f"{name} works again, so it is not removed.", remedy=USE_REPAIR)
+        return as_hex(entry.id)
 
 
 def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:

@@ -2,10 +2,19 @@
 
 from collections.abc import Iterable
 
-from etcdpilot.model.advice import Advice, AdvisedEdit, Command, Remedy
+from etcdpilot.model.advice import Advice, AdvisedEdit, Remedy
 from etcdpilot.model.edits import AccessEdit, Rejoin, ServiceEdit, SpecEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REPAIR, Question, Repair, Topic
+from etcdpilot.model.next_step import (
+    ACCEPT_GUESS,
+    ACCEPT_LOSS,
+    REPAIR,
+    Deed,
+    Question,
+    Repair,
+    Request,
+    Topic,
+)
 
 
 def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) -> Question:
@@ -16,11 +25,12 @@ def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) ->
     """
     edits = edits or fault.facts.edits
     edits_cluster_file = any(isinstance(edit, SpecEdit) for edit in edits)
-    command = Command("apply") if edits_cluster_file else None
+    request = Request(Deed.APPLY) if edits_cluster_file else None
+    command = request.command if request else None
     may_lose = any(isinstance(edit, Rejoin) and edit.is_guess for edit in edits)
     remedy = Remedy(wording_of(edits), command, edits=edits)
     option = ACCEPT_LOSS if may_lose else ACCEPT_GUESS
-    answers = (Repair(fault, remedy, command, options=(option,), edits=edits),)
+    answers = (Repair(fault, remedy, command, options=(option,), edits=edits, request=request),)
     wording = Remedy(answers[0].remedy, "To answer, run:", REPAIR)
     if may_lose:
         text = f"{fault.where} may have writes that the others lack. Do you accept their loss?"

@@ -52,14 +52,21 @@ class RepairPlatform(Protocol):
     machine: str  # "host" or "node"
 
     @property
+    def cluster(self) -> Cluster:
+        """Return the cluster that the repair aims at."""
+
+    @property
     def picture(self) -> Picture:
         """Return the state of the cluster, as the classifier sums it up for the rule table."""
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
-        """Yield the repairs, questions or tasks that could make this move, the gentlest first.
+        """Yield the ways to make this move that depend on how members run, the gentlest first.
 
-        `picture` includes the answers that are assumed, such as a lost host.
+        `workflows/repair/moves.py` adds those that need only etcd's API.
         """
+
+    def renewals(self, cause: Finding) -> Iterable[NextStep]:
+        """Yield the ways to give the members valid certificates, the gentlest first."""
 
     def places_new_hosts(self, move: Move) -> bool:
         """Tell whether the members that this move gives up can then get the hosts of --new-host."""

@@ -77,7 +77,7 @@ from etcdpilot.workflows.repair.next_step import (
 )
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.round_diagnosis import find_step
-from etcdpilot.workflows.repair.space import COMMANDS as COMPACTIONS
+from etcdpilot.workflows.repair.space import COMPACTIONS
 from etcdpilot.workflows.repair.unused_options import (
     has_rebuilt,
     require_hosts_placed,
@@ -454,7 +454,7 @@ def was_too_large(diagnosis: Diagnosis) -> bool:
 
 def prevention_after(repair: Repair) -> list[Remedy]:
     """Return the diagnosis's advice on keeping a database small, if this repair has compacted."""
-    if repair.cause.rule != DATABASE_FULL or repair.command not in COMPACTIONS.values():
+    if repair.cause.rule != DATABASE_FULL or repair.deed not in COMPACTIONS.values():
         return []
     notes = notes_in(repair.cause.remedy)
     return [notes] if notes else []
@@ -507,7 +507,7 @@ def may_pass_by_itself(step: NextStep) -> bool:
 def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Repair]:
     """Yield the refused recovery again: with each choice of a member, or with the consent."""
     recovery = refusal.recovery
-    if recovery is None or recovery.verb not in RECOVERIES:
+    if recovery is None or recovery.verb not in RECOVERIES or repair.request is None:
         return
 
     def again_with(option: Option, label: str) -> Repair:
@@ -523,4 +523,5 @@ def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Rep
     shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
     for copy in shown:
         answer = again_with(("--member", copy.name), f"Keep the data of {copy.name}:")
-        yield replace(answer, consent=Consent(shown=shown))
+        request = replace(repair.request, member=copy.name)
+        yield replace(answer, request=request, consent=Consent(shown=shown))

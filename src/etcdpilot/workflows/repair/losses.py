@@ -17,7 +17,7 @@ from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.losses import CopyOrigin, DataTrouble, LossReport
-from etcdpilot.model.next_step import Question, Repair, Topic
+from etcdpilot.model.next_step import Deed, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.histories import sides_of, worth_offering
 from etcdpilot.model.state.restore_record import RestoreSource
@@ -33,7 +33,6 @@ from etcdpilot.workflows.context.stored_copies import stored_copies
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import is_about_loss, repairs_in
-from etcdpilot.workflows.repair.own.backups import LATEST
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
 
 SurveyedPlatform = OwnMembers | ForeignMembers  # those that lead to the members' data
@@ -231,7 +230,7 @@ def add_plain_file(survey: LossSurvey, name: str) -> None:
 
 def restores_backup(repair: Repair) -> bool:
     """Tell whether the repair's command is `restore latest`."""
-    return repair.command is not None and repair.command.words[:2] == LATEST
+    return repair.deed is Deed.RESTORE_LATEST
 
 
 def offering_kept(question: Question, loss: LossReport) -> Question:

@@ -34,6 +34,7 @@ from etcdpilot.planning.repair.faults import cause_of
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair.failed_probes import with_failed_probes
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.moves import steps_for
 
 ABOUT_HISTORIES = (DIFFERENT_CLUSTERS, SPLIT_BRAIN, DIFFERENT_DATA)
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
@@ -72,7 +73,7 @@ class StepFinder:
                     return await self.question_about_loss(move, picture)
                 case Cure.CALL_PERSON if obstacles:
                     return obstacles[0]
-            for candidate in self.platform.candidates_for(move, picture):
+            for candidate in steps_for(move, picture, self.platform):
                 try:
                     if step := await self.if_helpful(candidate, move, picture):
                         return after_obstacles(step, obstacles)

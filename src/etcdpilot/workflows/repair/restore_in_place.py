@@ -96,7 +96,7 @@ def step_of_restore(platform: ForeignMembers, run: RepairRun) -> Repair:
     step = next(iter(platform.candidates_for(move, picture)), None)
     if isinstance(step, ManualTask):
         raise impossible(step.remedy)
-    if step is None:
+    if step is None and not platform.renewal.is_needed:
         raise impossible(
             Remedy(
                 "All members must stop and start, and their data must survive that.",

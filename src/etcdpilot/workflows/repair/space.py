@@ -13,18 +13,17 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.database.data import quota_of
 from etcdpilot.diagnosing.printed_steps import with_judged_steps
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.space import Compaction, SpaceForecast, is_nearly_full
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import Question, Repair, Topic
+from etcdpilot.model.next_step import Deed, Question, Repair, Request, Topic
 from etcdpilot.model.reports.contents import Contents
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
 from etcdpilot.model.reports.room import (
-    COMPACT_ALL,
     DELETE_HISTORY,
     has_much_history,
     quota_edits,
@@ -41,7 +40,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
 
-COMMANDS = {Compaction.OLD_HISTORY: Command("recover nospace"), Compaction.ALL_HISTORY: COMPACT_ALL}
+COMPACTIONS = {Compaction.OLD_HISTORY: Deed.COMPACT_OLD, Compaction.ALL_HISTORY: Deed.COMPACT_ALL}
 CONSENT = ("--delete-history",)
 
 
@@ -55,10 +54,11 @@ def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Re
     forecast = evidence.space
     compactions = [forecast.choice] if forecast else [*Compaction]
     if Compaction.OLD_HISTORY in compactions:
-        yield Repair.by(cause, COMMANDS[Compaction.OLD_HISTORY])
+        yield Repair.asking(cause, Request(Deed.COMPACT_OLD))
     if Compaction.ALL_HISTORY in compactions:
         text = "May the history of the keys be deleted (compacted)? Their current values stay."
-        answer = Repair(cause, DELETE_HISTORY, COMPACT_ALL, options=(CONSENT,))
+        compaction = Repair.asking(cause, Request(Deed.COMPACT_ALL))
+        answer = replace(compaction, remedy=DELETE_HISTORY, options=(CONSENT,))
         yield Question(cause, Topic.CONSENT, text, (answer,))
     if forecast and forecast.choice is None:
         edits = quota_edits(forecast.file, evidence.wanted)
@@ -122,8 +122,8 @@ async def evidence_with_forecast(
     """
     from etcdpilot.observing.keys.compaction import estimate_compaction
 
-    made = [repair.command for *_, repair in run.attempts.made]
-    tried = frozenset(each for each in Compaction if COMMANDS[each] in made)
+    made = [repair.deed for *_, repair in run.attempts.made]
+    tried = frozenset(each for each in Compaction if COMPACTIONS[each] in made)
     after = dict.fromkeys(Compaction, status.most_in_use)
     run.full_at = run.full_at or status.revision
     if is_nearly_full(status.most_in_use, quota):  # otherwise a defragmentation is enough

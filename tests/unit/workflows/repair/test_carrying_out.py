@@ -17,7 +17,6 @@ from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.foreign import foreign_members
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own import own_members
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.doctor_evidence import DAY, NOTHING_TO_DO, NOW
@@ -30,11 +29,11 @@ REPLACE = Repair(fault(), Remedy(), Command("member replace m2"), move=Move(Cure
 
 @pytest.mark.parametrize("dry_run", [False, True])
 async def test_a_dry_run_changes_no_member_of_a_cluster_file(monkeypatch, dry_run):
-    monkeypatch.setattr(own_members, "execute", AsyncMock())
-    monkeypatch.setattr(own_members, "preview", AsyncMock())
+    monkeypatch.setattr(execute, "execute", AsyncMock())
+    monkeypatch.setattr(execute, "preview", AsyncMock())
     platform = Mock(change_for=AsyncMock(), limited=lambda *_: Change("repair"))
     await OwnMembers.carry_out(platform, REPLACE, unattended(dry_run=dry_run))
-    assert own_members.execute.called is not dry_run
+    assert execute.execute.called is not dry_run
 
 
 @pytest.mark.parametrize("dry_run", [False, True])
@@ -47,14 +46,6 @@ async def test_a_dry_run_changes_no_unit_of_others(monkeypatch, dry_run):
         Repair.by_edits(fault(), "", [Rejoin(M2)]), unattended(dry_run=dry_run)
     )
     assert foreign_members.correct_in_place.called is not dry_run
-
-
-@pytest.mark.parametrize("dry_run", [False, True])
-async def test_a_dry_run_executes_no_change(monkeypatch, dry_run):
-    monkeypatch.setattr(execute, "execute", AsyncMock())
-    monkeypatch.setattr(execute, "preview", AsyncMock(return_value=NOTHING_TO_DO))
-    await unattended(dry_run=dry_run).execute(Mock(), Change("repair"), saves=True)
-    assert execute.execute.called is not dry_run
 
 
 async def test_a_repair_saves_one_snapshot_and_deletes_no_earlier_one(monkeypatch, tmp_path):

@@ -16,10 +16,12 @@ from etcdpilot.model.lost_writes import lacking
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     REBUILD,
+    Deed,
     ManualTask,
     Means,
     Question,
     Repair,
+    Request,
     Topic,
 )
 from etcdpilot.model.repair_picture import Cure, Move
@@ -36,7 +38,13 @@ from tests.unit.workflows.repair.runs import asked, attended, unattended
 
 SPLIT = (("m1", "m3"), ("m2",))
 REJOIN = Repair(fault(), Remedy(), move=Move(Cure.REJOIN, ("m2",)))
-RECOVER = Repair(fault(), Remedy(), Command("recover quorum"), move=Move(Cure.REBUILD))
+RECOVER = Repair(
+    fault(),
+    Remedy(),
+    Command("recover quorum"),
+    move=Move(Cure.REBUILD),
+    request=Request(Deed.RECOVER_QUORUM),
+)
 LOSS = Question(fault(), Topic.DATA_LOSS, "?", (replace(REJOIN, options=(ACCEPT_LOSS,)),))
 
 
@@ -44,6 +52,9 @@ class WillingPlatform:
     """Can make each move, and notes those that it makes. The first ones raise `errors`."""
 
     machine = "host"
+    cluster = Mock(
+        **{"wanted.names": {"m1", "m2", "m3"}, "wanted.abilities.follows_manager": False}
+    )
 
     def __init__(self, seen_as=None, copies=(), errors=(), members=()):
         self.picture, self.errors, self.made = seen_as or picture(), list(errors), []

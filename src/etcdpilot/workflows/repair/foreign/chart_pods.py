@@ -23,7 +23,15 @@ from etcdpilot.hosts.lock import held_anyway
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NO_SAFE_REJOIN, ManualTask, Means, NextStep, Repair
+from etcdpilot.model.next_step import (
+    NO_SAFE_REJOIN,
+    Deed,
+    ManualTask,
+    Means,
+    NextStep,
+    Repair,
+    Request,
+)
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
@@ -281,7 +289,7 @@ class ChartMembers(VolumeMembers):
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repairs that could make this move. Unfinished work comes first."""
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
-            yield Repair.by(INTERRUPTED, Command("member promote"), "Finish it")
+            yield Repair.asking(INTERRUPTED, Request(Deed.PROMOTE), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
             yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
         elif move.cure is Cure.CALL_PERSON and self.rollout:

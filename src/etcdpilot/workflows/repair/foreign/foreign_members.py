@@ -2,7 +2,7 @@
 
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import suppress
 from copy import replace
 from functools import partial
 
@@ -39,7 +39,7 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.next_step import REPAIR, ManualTask, Means, NextStep, Repair
+from etcdpilot.model.next_step import REPAIR, Deed, ManualTask, Means, NextStep, Repair, Request
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
@@ -51,12 +51,10 @@ from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.planning.repair.classifier import Wishes, classify
-from etcdpilot.planning.repair.faults import FULL, INTERRUPTED, cause_of, denials_in, have_all_moved
+from etcdpilot.planning.repair.faults import INTERRUPTED, cause_of, denials_in, have_all_moved
 from etcdpilot.planning.repair.member_verdicts import PlatformFacts
-from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
-from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.members.in_place import (
@@ -75,9 +73,8 @@ from etcdpilot.workflows.repair.foreign.foreign_edits import (
 )
 from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
-from etcdpilot.workflows.repair.own_changes import disarming
+from etcdpilot.workflows.repair.moves import change_of, mending
 from etcdpilot.workflows.repair.rebuild.site import MemberSupervisor, RebuildSite, Rules
-from etcdpilot.workflows.repair.space import ways_to_free_space
 
 OF_CERTIFICATES = (
     TLS_PREFIX,
@@ -92,7 +89,6 @@ MORE_ACCESS = Remedy(
 WITH_LOGIN = Remedy(
     "It needs a login to see the cluster:", Command("repair --user root", again=True)
 )
-THROUGH_API = "Repair it through etcd's API"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 
 
@@ -201,18 +197,11 @@ class ForeignMembers:
                 yield from repairs_in_place(self.starts(members))
             case Cure.REJOIN | Cure.REMOVE if members:
                 yield from self.rejoin_or_removal(cause, move.cure, members[0], picture)
-            case Cure.REPLACE_HOST:
-                yield Repair.by(cause, Command("member remove {}", move.members[0]))
             case Cure.PROMOTE:  # a new learner may be somebody's work in progress
-                yield from self.cures_by_api(AilmentKind.READY_LEARNER)
-            case Cure.FREE_SPACE:
-                yield from ways_to_free_space(cause, self.diagnosis.evidence)
-            case Cure.DISARM:
-                yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
+                for fault, _ in self.ailments(AilmentKind.READY_LEARNER):
+                    yield Repair.asking(fault, Request(Deed.PROMOTE), "Promote the learner")
             case Cure.RENEW:
                 yield from self.renewals(cause)
-            case Cure.MEND:
-                yield from self.other_cures()
             case Cure.CALL_PERSON:
                 yield self.task(next(iter(self.faults), INTERRUPTED))
 
@@ -250,7 +239,7 @@ class ForeignMembers:
         )
         for fault, ailment in self.ailments(AilmentKind.OLD_PEER_URL):
             if ailment.member in names:
-                yield Repair.by(fault, ailment.command, THROUGH_API)
+                yield Repair.asking(fault, mending(ailment))
 
     def starts(self, members: Iterable[MemberView]) -> Iterator[Finding]:
         """Yield the findings whose edits start these members.
@@ -295,7 +284,7 @@ class ForeignMembers:
             entry = view.entry
             name = f"{entry.id:x}" if entry and not entry.name else view.name
             remedy = Remedy(f"Remove {view.name}, and let it rejoin later:", REPAIR)
-            yield Repair(cause, remedy, Command("member remove {}", name))
+            yield replace(Repair.asking(cause, Request(Deed.REMOVE_MEMBER, name)), remedy=remedy)
         elif is_decided or member.seat is Seat.VOTER:
             edits = self.edits_before_rejoin(view.installed)
             edits.append(Rejoin(target_of(view.installed)))
@@ -319,24 +308,12 @@ class ForeignMembers:
                 purpose = "Sign the CA again with its key. The clients' certificates stay valid"
             yield Repair.through(Means.RENEWAL, cause, purpose)
 
-    def other_cures(self) -> Iterator[NextStep]:
-        """Yield the repairs that apply when all members work: defragment, or free space."""
-        yield from self.cures_by_api(AilmentKind.FRAGMENTED)
-        for fault in self.curable:
-            if fault.rule in FULL:
-                yield from ways_to_free_space(fault, self.diagnosis.evidence)
-
     def ailments(self, kind: AilmentKind) -> Iterator[tuple[Finding, Ailment]]:
         """Yield each finding with an ailment of this kind, if a quorum is there to cure it."""
         for fault in self.curable:
             ailment = fault.facts.ailment
             if ailment and ailment.kind is kind and self.diagnosis.quorum.holds:
                 yield fault, ailment
-
-    def cures_by_api(self, kind: AilmentKind) -> Iterator[Repair]:
-        """Yield a repair through etcd's API for each ailment of this kind, if there is a quorum."""
-        for fault, ailment in self.ailments(kind):
-            yield Repair.by(fault, ailment.command, THROUGH_API)
 
     def places_new_hosts(self, move: Move) -> bool:
         """Tell whether the members that this move gives up can then get the hosts of --new-host."""
@@ -502,11 +479,14 @@ class ForeignMembers:
         """
         if repair.means is not Means.PLAN:
             return True
-        edits = self.edits_of(repair)
-        async with open_repair(self.cluster, repair, edits) as change:
-            plan = await self.preview(change, edits, is_trial=True)
+        edits = repair.member_edits
+        plan = await self.preview(self.change_of(repair, edits), edits, is_trial=True)
         require_no_refusals(plan)
         return bool(plan.steps)
+
+    def change_of(self, repair: Repair, edits: Sequence[MemberEdit]) -> Change:
+        """Make the change of a repair's request, or without one that of these edits."""
+        return change_of(repair.request, self.cluster) if repair.request else change_for(edits)
 
     async def preview(self, change: Change, edits: Sequence[MemberEdit], *, is_trial: bool) -> Plan:
         """Return the plan of a change without carrying it out. With `edits`, open the hosts too."""
@@ -519,8 +499,7 @@ class ForeignMembers:
 
         A dry run only shows the plan.
         """
-        ends_outage = repair.move.cure is Cure.START and not self.picture.has_quorum
-        cluster, dialog = self.cluster, run.dialog(saves=not ends_outage)
+        saves = repair.move.cure is not Cure.START or self.picture.has_quorum
         edits = []
         for edit in self.edits_of(repair):
             if isinstance(edit, BinaryEdit):
@@ -528,14 +507,13 @@ class ForeignMembers:
             edits.append(edit)
         if repair.means is Means.RENEWAL:
             run.user.tell(wording_of(edits), "")
-        async with open_repair(self.cluster, repair, edits) as plain:
-            change = run.as_repair(plain, repair)
-            if run.dry_run:
-                dialog.show_plan(await self.preview(change, edits, is_trial=False))
-            elif edits:
-                await correct_in_place(cluster.config, edits, dialog, change)
-            else:
-                await execute(cluster.reached_by(self.without_removed()), change, dialog)
+        change = run.as_repair(self.change_of(repair, edits), repair)
+        if not edits:
+            await run.execute(self.cluster.reached_by(self.without_removed()), change, saves=saves)
+        elif run.dry_run:
+            run.dialog(saves=saves).show_plan(await self.preview(change, edits, is_trial=False))
+        else:
+            await correct_in_place(self.cluster.config, edits, run.dialog(saves=saves), change)
 
     def without_removed(self) -> ClientConfig:
         """Return the client's configuration without the endpoints of removed members.
@@ -552,21 +530,6 @@ class ForeignMembers:
         urls = {distinct_url(each, config.installed) for each in removed}
         endpoints = tuple(each for each in config.endpoints if each not in urls)
         return replace(config, endpoints=endpoints or config.endpoints)
-
-
-def open_repair(
-    cluster: Cluster, repair: Repair, edits: Sequence[MemberEdit]
-) -> AbstractAsyncContextManager[Change]:
-    """Provide the `Change` of a repair without a cluster file.
-
-    For the cure DISARM, it clears the alarm. Otherwise it makes these `edits`, and is that of the
-    repair's command if there are none.
-    """
-    if repair.move.cure is Cure.DISARM:
-        return nullcontext(disarming())
-    if repair.command and not edits:
-        return open_change(repair.command, cluster)
-    return nullcontext(change_for(edits))
 
 
 def is_split_widely(picture: Picture) -> bool:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
+from etcdpilot.model.next_step import Deed, ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.change.planning_input import listed_member_ids
@@ -33,13 +33,13 @@ async def with_best_backup(
     if not isinstance(question, Question):
         return question
     *others, answer = question.answers
-    if not (isinstance(answer, Repair) and answer.command and answer.command.words[:2] == LATEST):
+    if not (isinstance(answer, Repair) and answer.request and answer.deed is Deed.RESTORE_LATEST):
         return question
     from etcdpilot.workflows.context.stored_copies import stored_copies
 
     stored = await stored_copies(context, inputs.observed.reachable)
     best = next(iter(stored.ranked(inputs.recorded.cluster_id)), None)
-    lost = answer.command.values_of("--lost")
+    lost = answer.request.lost
     repair = Command("repair --accept-data-loss").option("--lost", *lost)
     unread = Remedy(*(f"Not examined: {name}. {why}" for name, why in stored.unexamined.items()))
     kept = await newer_kept_copies(context, inputs, stored) if names_kept else Remedy()

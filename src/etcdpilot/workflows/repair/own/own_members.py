@@ -1,26 +1,29 @@
 """Tries and carries out repairs of the local processes, units and pods of a cluster file."""
 
 from collections.abc import Iterable, Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
 from copy import replace
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 
 from etcdpilot.applying.ca_signer import require_signers
+from etcdpilot.applying.versions import source_refusals
 from etcdpilot.diagnosing.faults.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
-    REPAIR,
     RESTORES,
     WITHOUT_AUTH,
+    Deed,
     ManualTask,
     NextStep,
     Question,
     Repair,
+    Request,
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
@@ -33,24 +36,25 @@ from etcdpilot.model.steps.steps import EnableServices, StartMembers
 from etcdpilot.planning.commands.recover_quorum import quorum_refusals
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.planning.commands.space import Worth, is_worth_it
-from etcdpilot.planning.repair.cures import is_mild
+from etcdpilot.planning.repair.cures import OF_MEMBERS, ChosenMove, is_mild, is_narrow, marker_plan
 from etcdpilot.state.runs import runs
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.change.edited_file import read_and_edit
-from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Change, CurrentFile
 from etcdpilot.workflows.change.lost_hosts import hosts_of_members, left_out
 from etcdpilot.workflows.change.open_operations import require_allowed
+from etcdpilot.workflows.change.operations import plan_from_inputs, with_trusted_cas
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
-from etcdpilot.workflows.commands.table import open_change
+from etcdpilot.workflows.change.planning_input import look_at_whole_cluster
+from etcdpilot.workflows.change.repair_goal import OnlyCure, RepairGoal
+from etcdpilot.workflows.change.returned_members import include_returned_hosts
+from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
 from etcdpilot.workflows.context.cluster_file import interpret
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.moves import change_of, open_request
 from etcdpilot.workflows.repair.next_step import answers_in
-from etcdpilot.workflows.repair.own.backups import LATEST
-from etcdpilot.workflows.repair.own.goal import OnlyCure, RepairGoal
 from etcdpilot.workflows.repair.own.own_moves import OF_OTHER_COMMANDS, OwnMoves, damaged_members
-from etcdpilot.workflows.repair.own_changes import is_narrow, open_cure
 
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 ANY_TOKEN = "trial"
@@ -71,6 +75,13 @@ class OwnMembers:
     picture: Picture
     own_moves: OwnMoves
     machine: str
+
+    @property
+    def cluster(self) -> Cluster:
+        return self.goal.cluster
+
+    def renewals(self, cause: Finding) -> Iterable[NextStep]:
+        return self.own_moves.renewals(cause)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
         """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
@@ -101,16 +112,16 @@ class OwnMembers:
         list and users alone.
         """
         self.require_routes(repair.move)
-        command = repair.command or REPAIR
-        if command.verb in RESTORES and repair.move.cure is Cure.REBUILD:
-            if not command.values_of("--member"):  # else only the copies of the data can tell
-                require_no_refusals(await self.plan_without_data(command))
+        request = repair.request
+        if request and repair.move.cure is Cure.REBUILD:
+            if not request.member:  # else only the copies of the data can tell
+                require_no_refusals(await self.plan_without_data(request))
             return True
-        if command == Command("recover nospace") and self.has_failed_to_free_space():
+        if repair.deed is Deed.COMPACT_OLD and self.has_failed_to_free_space():
             return False
-        async with open_cure(repair, self.goal.cluster, self.inputs, self.picture) as change:
+        async with self.open_change(repair) as change:
             plan = await self.trial(self.limited(change, repair))
-        if command.placeholders:
+        if request and request.awaits_host:
             require_signers(plan, self.context.wanted, self.context.state, has_new_host=True)
         if repair.move.cure is Cure.MEND and repair.cause.rule in OF_OTHER_COMMANDS:
             return bool(plan.steps) and is_mild(plan)
@@ -143,15 +154,15 @@ class OwnMembers:
         changes. Then a trial plan decides; a command with a placeholder instead needs all other
         members to work, and no alarm.
         """
-        command, wanted, picture = repair.command or REPAIR, self.inputs.wanted, self.picture
-        if self.goal.left or command == REPAIR or repair.consent.keeps:
+        request, wanted, picture = repair.request, self.inputs.wanted, self.picture
+        if request is None or request.deed is Deed.DISARM or self.goal.left or repair.consent.keeps:
             return False
-        if command.verb in RESTORES:
+        if request.verb in RESTORES:
             return True
         absent = picture.names(
             lambda member: member.host is not HostState.UP and member.seat is Seat.OUT
         )
-        if set(absent).difference(left_out(self.context)) and not command.placeholders:
+        if set(absent).difference(left_out(self.context)) and not request.awaits_host:
             return False  # they would count for its lock
         if not is_narrow(repair):
             return True
@@ -162,13 +173,30 @@ class OwnMembers:
             or damaged_members(picture, self.inputs) - set(repair.move.members)
         ):
             return False
-        if command.placeholders:
+        if request.awaits_host:
             others = picture.names(lambda member: not member.works and member.seat is not Seat.OUT)
             return set(others) <= set(repair.move.members) and not self.inputs.observed.etcd.alarms
         with suppress(EtcdpilotError):
-            async with open_change(command, self.goal.cluster) as change:
-                return not (await self.trial(change)).refusals
+            return not (await self.trial(change_of(request, self.cluster))).refusals
         return False
+
+    def open_change(self, repair: Repair) -> AbstractAsyncContextManager[Change]:
+        """Return a block with the change that makes a repair.
+
+        A narrow one gets a plan for only the move's members, because its command would do more.
+        Members that follow a manager have no such plans.
+        """
+        request, (cure, names) = repair.request, repair.move
+        follows_manager = self.cluster.wanted.abilities.follows_manager
+        if cure is Cure.REMOVE and follows_manager:
+            request = Request(Deed.REMOVE_MEMBER, names[0])
+        if request and (follows_manager or not is_narrow(repair)):
+            return open_request(request, self.cluster)
+        change = Change("repair", partial(plan_move, ChosenMove(repair, self.inputs, self.picture)))
+        is_in_file = cure is Cure.REPLACE_HOST and names[0] in self.inputs.wanted.names
+        if is_in_file and request and not request.awaits_host:
+            change = replace(change, edit=change_of(request, self.cluster).edit)
+        return nullcontext(change)
 
     async def trial(self, change: Change) -> Plan:
         """Return the first plan of a change, from this observation.
@@ -192,18 +220,18 @@ class OwnMembers:
             require_signers(plan, context.wanted, state)
         return plan
 
-    async def plan_without_data(self, command: Command) -> Plan:
+    async def plan_without_data(self, request: Request) -> Plan:
         """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
         from etcdpilot.workflows.backup.restore_plans import staying_members, with_left_out
 
-        await require_allowed(self.context, command.verb)
+        await require_allowed(self.context, request.verb)
         inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
-        lost = with_left_out(command.values_of("--lost"), self.context)
-        if command.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
-            for refusal in quorum_refusals(inputs, command.verb, lost):
+        lost = with_left_out(request.lost, self.context)
+        if request.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
+            for refusal in quorum_refusals(inputs, request.verb, lost):
                 raise refusal.error
         ids = identity_of(staying_members(inputs.wanted, lost), ANY_TOKEN)
-        plan = restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
+        plan = restore_plan(inputs, Restore(request.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
         require_signers(plan, self.context.wanted, self.context.state)
         return plan
 
@@ -266,26 +294,23 @@ class OwnMembers:
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         """Plan the repair under the lock, ask, and take its steps. A dry run only shows them."""
-        command, cluster = repair.command or REPAIR, self.goal.cluster
+        replaces_data = repair.request is not None and repair.request.verb in RESTORES
         if repair.move.cure is Cure.FINISH_REBUILD and run.named and not run.backup:
             from etcdpilot.workflows.backup.recovery_refusals import require_same_choice
 
             require_same_choice(self.context.state, run.named)
-        dialog = run.dialog(saves=command.verb not in RESTORES)
-        if run.dry_run and command.verb in RESTORES:
+        if run.dry_run and replaces_data:
             no_plan = "A dry run cannot list the steps, because planning them copies the data."
             return run.user.tell(f"{str(repair.label).rstrip(':.')}.\n{no_plan}", "")
         async with AsyncExitStack() as files:
-            files.enter_context(store_patience(waits=command.verb in RESTORES))
+            files.enter_context(store_patience(waits=replaces_data))
             change = await self.change_for(repair, run, files)
             change = run.as_repair(self.limited(change, repair), repair)
             change = replace(change, lost_hosts=self.declared_lost(repair, run))
-            if run.dry_run:
-                return dialog.show_plan(await preview(cluster, change))
-            await execute(cluster, change, dialog)
+            dialog = await run.execute(self.cluster, change, saves=not replaces_data)
         if dialog.unhealthy and dialog.unhealthy.edits:
             raise dialog.unhealthy
-        if command.verb in RESTORES:
+        if replaces_data:
             self.report_restore(run)
         return None
 
@@ -316,24 +341,23 @@ class OwnMembers:
 
         Backups and temporary files that it needs stay open in `files`.
         """
-        command, cluster = repair.command or REPAIR, self.goal.cluster
-        if command.verb not in RECOVERIES and command.words[:2] != LATEST:
-            cure = open_cure(repair, cluster, self.inputs, self.picture)
-            return await files.enter_async_context(cure)
+        request, cluster = repair.request, self.cluster
+        if not (request and (request.verb in RECOVERIES or request.deed is Deed.RESTORE_LATEST)):
+            return await files.enter_async_context(self.open_change(repair))
         from etcdpilot.workflows.backup import restore
         from etcdpilot.workflows.backup.recovery import QuorumRecovery, recovery_change
         from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
-        options = RestoreOptions(command.verb, command.values_of("--lost"))
+        options = RestoreOptions(request.verb, request.lost)
         options, backup = replace(options, without_auth=WITHOUT_AUTH in run.options), None
         if run.backup:
             backup = await files.enter_async_context(run.user.open_backup(run.backup))
-        if command.verb in RECOVERIES:
+        if request.verb in RECOVERIES:
             # An answer on a terminal covers only the loss that its question has shown.
             shown = None if ACCEPT_LOSS in run.options else repair.shown_loss
             accepts = ACCEPT_LOSS in run.options or shown is not None
             options = replace(options, accept_data_loss=accepts, shown_loss=shown)
-            member = next(iter(command.values_of("--member")), None)
+            member = request.member or None
             shows = partial(run.user.tell, mark="… "), run.user.show_copies
             recovery = QuorumRecovery(options, member, *shows, backup, repair.consent)
             return files.enter_context(recovery_change(cluster, recovery))
@@ -346,6 +370,26 @@ class OwnMembers:
         terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
         file = restore.SnapshotFile.of(backup, terms)
         return restore.restoring(cluster.state, file, options)
+
+
+async def plan_move(chosen: ChosenMove, context: ClusterContext) -> Plan:
+    """Observe the cluster, and plan what is left of a move, and nothing else that its file asks.
+
+    Once a move other than a start is made, return the rest of what `apply` would do, such as
+    telling hosts and consumers of new members. If that would touch running members, the member
+    list or users, only write the IDs of joined members to their hosts.
+    """
+    await include_returned_hosts(context)
+    inputs = with_trusted_cas(context, await look_at_whole_cluster(context))
+    plan = chosen.plan(inputs, context.done)
+    if plan.steps or plan.refusals or context.shared_look:
+        refusals = (*plan.refusals, *source_refusals(context.wanted, plan))
+        return replace(plan, refusals=refusals, continues=True)
+    cure, names = chosen.repair.move
+    if cure is Cure.START:
+        return plan
+    rest = plan_from_inputs(context, inputs)
+    return rest if is_mild(rest) else marker_plan(inputs, names if cure in OF_MEMBERS else ())
 
 
 def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:

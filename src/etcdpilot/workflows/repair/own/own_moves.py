@@ -3,19 +3,16 @@
 from collections.abc import Iterator, Mapping, Sequence
 from copy import replace
 from dataclasses import dataclass, field
-from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.code_names import (
     APPLY_BLOCKED,
-    CRASH_LOOP,
     DISK_FAULT,
     DRIFTED,
     INTERRUPTED_CHANGE,
 )
 from etcdpilot.model.consent import Consent
-from etcdpilot.model.facts import AilmentKind
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
@@ -25,12 +22,14 @@ from etcdpilot.model.next_step import (
     ON_NEW_MEMBERS,
     REBUILD,
     REPAIR,
+    Deed,
     ManualTask,
     Means,
     NextStep,
     Option,
     Question,
     Repair,
+    Request,
     Topic,
 )
 from etcdpilot.model.plans.plans import PlanningInput
@@ -56,24 +55,15 @@ from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
-from etcdpilot.planning.repair.faults import FULL, cause_of, denials_in, faults_in
-from etcdpilot.workflows.repair.space import ways_to_free_space
+from etcdpilot.planning.repair.faults import cause_of, denials_in, faults_in
+from etcdpilot.workflows.repair.moves import NEW_CA
 
 LOSSES = {
-    "recover quorum": "Writes that no remaining member has are lost.",
-    "recover data": "Writes that cannot be read any more are lost.",
-    "restore": "Writes since the backup are lost.",
+    Deed.RECOVER_QUORUM: "Writes that no remaining member has are lost.",
+    Deed.RECOVER_DATA: "Writes that cannot be read any more are lost.",
+    Deed.RESTORE_LATEST: "Writes since the backup are lost.",
 }
-NEW_CA = "Every client needs a new certificate."
-APPLY = Command("apply")
-# Their cures lose nothing, and need no decision.
-MENDABLE = (
-    AilmentKind.DRIFT,
-    AilmentKind.ORIGINAL_FILES,
-    AilmentKind.FRAGMENTED,
-    AilmentKind.OLD_PEER_URL,
-    AilmentKind.BAD_CERTIFICATE,
-)
+APPLY = Request(Deed.APPLY)
 # What `apply` has left undone, or cannot do. A repair only names these.
 OF_OTHER_COMMANDS = (INTERRUPTED_CHANGE, DRIFTED, APPLY_BLOCKED)
 
@@ -97,38 +87,32 @@ class OwnMoves:
             case Cure.START:
                 yield from self.starts(cause, move.members)
             case Cure.SET_ASIDE:
-                yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
+                yield Repair.asking(cause, APPLY, "Stop the old members, and rename their data")
             case Cure.REJOIN | Cure.PROMOTE | Cure.REMOVE:
                 yield from self.membership_changes(cause, move.cure, picture.member(name))
             case Cure.REPLACE_HOST:
                 yield from self.host_replacements(cause, name, picture)
             case Cure.RENEW:
                 yield from self.renewals(cause, is_after_start=bool(move.members))
-            case Cure.FREE_SPACE:
-                if any(disarm_steps(self.inputs)):
-                    yield Repair.by(cause, APPLY, "Raise the quota, and clear the alarm")
-                yield from ways_to_free_space(cause, self.diagnosis.evidence)
-            case Cure.DISARM:
-                yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
+            case Cure.FREE_SPACE if any(disarm_steps(self.inputs)):
+                yield Repair.asking(cause, APPLY, "Raise the quota, and clear the alarm")
             case Cure.FINISH_REBUILD:
                 yield self.finishing_restore(cause, move.members)
             case Cure.REBUILD:
                 yield from self.rebuilds(cause, move.members, picture)
-            case Cure.MEND:
-                yield from chain.from_iterable(map(self.cures_for, faults_in(self.diagnosis)))
-            case _:
+            case Cure.CALL_PERSON:
                 yield from self.tasks(cause, move.members, picture)
 
     def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterator[Repair]:
         """Yield the two commands that can start or restart these members: `apply` and `up`."""
-        commands = [APPLY, Command("up")]
+        requests = [APPLY, Request(Deed.UP)]
         if self.inputs.wanted.is_from_resource:  # it has no record of how it last ran
-            commands.reverse()
+            requests.reverse()
         hosts = self.inputs.observed.reachable
         all_run = all(name in hosts and hosts[name].runs for name in names)
         purpose = "Restart what hangs" if all_run else "Start what is down"
-        for command in commands:
-            yield Repair.by(cause, command, purpose)
+        for request in requests:
+            yield Repair.asking(cause, request, purpose)
 
     def membership_changes(
         self, cause: Finding, cure: Cure, member: MemberPicture
@@ -147,9 +131,9 @@ class OwnMoves:
         elif needs_tls_migration(self.inputs):
             yield self.question_about_tls_change(cause, name)
         elif member.seat is Seat.VOTER:
-            yield Repair.by(cause, Command("member replace {}", name))
+            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name))
         else:
-            yield Repair.by(cause, APPLY, f"Let {name} join")
+            yield Repair.asking(cause, APPLY, f"Let {name} join")
 
     def question_about_learner(self, cause: Finding, name: str) -> Question:
         """Ask whether a working learner that somebody else has added may be removed.
@@ -178,7 +162,7 @@ class OwnMoves:
         host = MemberUrl.parse(self.inputs.entries[name].peer_urls[0]).host
         add = Command("member add {}", name).plus(host if abilities.needs_host else "")
         first = f"To make it a voter, remove it, stop and disable its service on {host}, and run:"
-        yield ManualTask(cause, Remedy(first, APPLY if name in self.hosts_in_file else add))
+        yield ManualTask(cause, Remedy(first, APPLY.command if name in self.hosts_in_file else add))
 
     def question_about_tls_change(self, cause: Finding, name: str) -> NextStep:
         """Ask whether the others may finish a change of `tls.mode`, so that this one can join."""
@@ -191,36 +175,33 @@ class OwnMoves:
     def host_replacements(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
         """Yield the repair for a member whose host is lost: move it to another host, or remove it.
 
-        It is removed if the cluster file lacks it, or only a manager adds members. A move is taken
-        back if the member still works on its old host. Otherwise it gets a free host from
-        --new-host or the cluster file, unless its platform needs none. Without one, yield the
-        question for a host.
+        A move is taken back if the member still works on its old host. Otherwise it gets a free
+        host from --new-host or the cluster file, unless its platform needs none. Without one, yield
+        the question for a host.
         """
         wanted, old = self.inputs.wanted, retired(name)
         offered = (*self.new_hosts, self.hosts_in_file.get(name))
         taken = {member.host for member in wanted.members}
-        remove = Repair.by(cause, Command("member remove {}", name))
-        if name not in wanted.names or wanted.abilities.follows_manager:
-            yield remove
-        elif not wanted.abilities.needs_host and needs_tls_migration(self.inputs):
+        if not wanted.abilities.needs_host and needs_tls_migration(self.inputs):
             yield self.question_about_tls_change(cause, name)
         elif not wanted.abilities.needs_host:
-            yield Repair.by(cause, Command("member replace {}", name))
+            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name))
         elif old in wanted.former_names and old in voting(self.inputs.observed):
             host = wanted.machine(old).host
             purpose = f"Take the move back. The member still works on {host}"
-            yield Repair.by(cause, Command("member replace {} {}", name, host), purpose)
+            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name, host), purpose)
         elif free := [each for each in offered if each and each not in taken]:
             purpose = f"Replace it on {free[0]}. It copies the data from the others"
-            yield Repair.by(cause, Command("member replace {} {}", name, free[0]), purpose)
+            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name, free[0]), purpose)
         else:
-            move = Repair.by(cause, Command("member replace {} HOST", name))
+            move = Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name, awaits_host=True))
             move = replace(move, options=(NEW_HOST,))
             # After a rebuild, `--lost` must not shrink the cluster to its survivors.
             others = picture.names(lambda member: member.name != name or member.seat is Seat.VOTER)
             reached = [each for each in others if picture.member(each).host is HostState.UP]
             can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
             can_leave &= not self.new_hosts  # each lost member is to get one
+            remove = Repair.asking(cause, Request(Deed.REMOVE_MEMBER, name))
             remove = replace(remove, options=(("--lost", name),))
             answers = (move, remove) if can_leave else (move,)
             yield Question(cause, Topic.LOST_HOST, self.question_for_new_host(name), answers)
@@ -242,21 +223,21 @@ class OwnMoves:
         only finishing it is offered. `is_after_start` says that a start has installed the
         certificates of the cluster file already.
         """
-        rescue = Command("pki rescue --new-ca")
-        answer = replace(Repair.by(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
+        rescue = Request(Deed.RESCUE_WITH_NEW_CA)
+        answer = replace(Repair.asking(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
         if any(operation.kind is OperationKind.RESCUE for operation in self.operations):
             if self.inputs.observed.membership.quorum.holds or not self.would_stop_majority():
-                yield Repair.by(cause, rescue, "Finish what was interrupted")
+                yield Repair.asking(cause, rescue, "Finish what was interrupted")
             text = "The members may work again with the old CA. May the rescue stop them?"
             yield Question(cause, Topic.CONSENT, text, (answer,))
             return
         if self.inputs.wanted.abilities.follows_manager:  # this also restarts its control plane
-            yield Repair.by(cause, Command("pki rescue"))
+            yield Repair.asking(cause, Request(Deed.RESCUE))
         if not (self.inputs.wanted.issues_certificates or is_after_start):
-            yield Repair.by(cause, APPLY, "Install the new certificates")
+            yield Repair.asking(cause, APPLY, "Install the new certificates")
         if self.inputs.observed.membership.quorum.holds:
-            yield Repair.by(cause, Command("pki renew"))
-        yield Repair.by(cause, Command("pki rescue"))
+            yield Repair.asking(cause, Request(Deed.RENEW))
+        yield Repair.asking(cause, Request(Deed.RESCUE))
         if any(no_authority_to_sign(self.inputs)):
             copy = ManualTask(cause, Remedy("If so, import it:", Command("state import FILE")))
             text = "Is there a copy of the state, with the key of a valid CA?"
@@ -295,14 +276,14 @@ class OwnMoves:
             text = f"Shall the cluster go back to the data of {picture.kept}?"
             yield Question(cause, Topic.DATA_LOSS, text, (put_back[picture.kept],))
             return
-        for option, command in self.rebuild_commands(picture).items():
+        for option, request in self.rebuild_requests(picture).items():
             text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
-            loses = LOSSES[command.verb]
-            writers = only_writer(self.inputs) if command.verb == "recover quorum" else None
+            loses = LOSSES[request.deed]
+            writers = only_writer(self.inputs) if request.deed is Deed.RECOVER_QUORUM else None
             if writers:
                 text = f"{min(writers)} has every write. Shall it be the only member again?"
                 loses = ""
-            repair = Repair.by(cause, command.option("--lost", *lost), loses=loses)
+            repair = Repair.asking(cause, replace(request, lost=lost), loses=loses)
             answers = [replace(repair, options=(option,))]
             if option == ACCEPT_LOSS and not picture.is_rebuilding:
                 answers = [*put_back.values(), *answers]
@@ -312,28 +293,28 @@ class OwnMoves:
         """Return those of the lost members that a restore does not leave out by their record."""
         return tuple(x for x in lost if x not in self.gone or picture.member(x).seat is Seat.VOTER)
 
-    def rebuild_commands(self, picture: Picture) -> dict[Option, Command]:
-        """Return the commands that could rebuild the cluster, by the option that allows each.
+    def rebuild_requests(self, picture: Picture) -> dict[Option, Request]:
+        """Return the requests that could rebuild the cluster, by the option that allows each.
 
         --rebuild allows `recover quorum`, or `recover data` if members are damaged and no history
         is chosen. It is left out during an interrupted rebuild. --accept-data-loss allows `restore
         latest`, unless a history is chosen.
         """
-        recover = Command("recover quorum").option("--member", picture.kept)
+        recover = Request(Deed.RECOVER_QUORUM, picture.kept)
         if not picture.kept and damaged_members(picture, self.inputs):
-            recover = Command("recover data")
-        commands = {}
+            recover = Request(Deed.RECOVER_DATA)
+        requests = {}
         if not picture.is_rebuilding:  # otherwise a recovery would only continue
-            commands[REBUILD] = recover
+            requests[REBUILD] = recover
         if not picture.kept:
-            commands[ACCEPT_LOSS] = Command("restore latest")
-        return commands
+            requests[ACCEPT_LOSS] = Request(Deed.RESTORE_LATEST)
+        return requests
 
     def rebuild_from_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
         """Return the repair that rebuilds from a member whose pre-restore data was put back."""
-        command = Command("recover quorum --member {}", name).option("--lost", *lost)
+        request = Request(Deed.RECOVER_QUORUM, name, lost=lost)
         purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE}"
-        repair = Repair.by(cause, command, purpose, "Writes since then are lost.")
+        repair = Repair.asking(cause, request, purpose, "Writes since then are lost.")
         return replace(repair, options=(("--member", name),), consent=Consent((name,)))
 
     def has_unmounted_disk(self) -> bool:
@@ -349,15 +330,15 @@ class OwnMoves:
         """
         restore = next(operation.restore for operation in self.operations if operation.restore)
         left_out = dict.fromkeys((*restore.lost, *lost))
-        command = Command.recorded(restore.verb).option("--lost", *left_out)
+        request = Request(Deed(restore.verb), lost=tuple(left_out))
         logs = restore.source.old_logs
         later = self.copies_with_later_writes(restore)
         if restore.verb not in RECOVERIES and restore.replaced is not None:
             has_gone_on = later and self.inputs.wanted.abilities.has_shell  # no volume was read
             if can_be_cancelled(restore) or not has_gone_on:
-                return question_about_restore(cause, restore, command, lost)
+                return question_about_restore(cause, restore, request, lost)
         elif not later:
-            return Repair.by(cause, command, "Finish what was interrupted")
+            return Repair.asking(cause, request, "Finish what was interrupted")
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
             instruct(
@@ -368,11 +349,11 @@ class OwnMoves:
             Command("restore later.db"),
         )
         option = REBUILD if logs else ACCEPT_LOSS
-        finish = Repair.by(cause, command, "To give them up")
+        finish = Repair.asking(cause, request, "To give them up")
         if restore.verb in RECOVERIES and not logs:
-            finish = Repair.by(cause, command.plus("--accept-data-loss"), "To give them up")
-            finish = replace(finish, shown_loss=())
-        finish = replace(finish, loses=LOSSES["restore"], options=(option,))
+            finish = Repair.by(cause, request.command.plus("--accept-data-loss"), "To give them up")
+            finish = replace(finish, request=request, shown_loss=())
+        finish = replace(finish, loses=LOSSES[Deed.RESTORE_LATEST], options=(option,))
         text = (
             "The old cluster may have accepted writes after the restore began. Do you give them up?"
         )
@@ -399,38 +380,6 @@ class OwnMoves:
             return [copy for copy in (old or later) if not evidence.copies.of(copy).is_settled]
         return [] if restore.started else later
 
-    def cures_for(self, fault: Finding) -> Iterator[NextStep]:
-        """Yield the repairs or questions for one fault of a cluster whose members all work.
-
-        Those exist for a full or fragmented database, drifted files, an old peer URL, certificates
-        and CAs, and past crashes. Yield nothing for any other fault.
-        """
-        ailment = fault.facts.ailment
-        if fault.rule in FULL:
-            if ailment and ailment.kind is AilmentKind.FRAGMENTED:
-                yield Repair.by(fault, ailment.command)
-            yield from ways_to_free_space(fault, self.diagnosis.evidence)
-        elif fault.rule == CRASH_LOOP:
-            restart = Command("restart --member {}", fault.where)
-            reset = Repair.by(fault, restart, "If so, a restart resets the count")
-            answers = (
-                ManualTask(fault, Remedy(fault.remedy)),
-                replace(reset, options=(ACCEPT_GUESS,)),
-            )
-            text = f"{fault.where} runs now. Is the cause of its crashes gone?"
-            yield Question(fault, Topic.CONSENT, text, answers)
-        elif ailment is None:
-            return
-        elif ailment.kind is AilmentKind.AGING_CA:
-            answer = replace(
-                Repair.by(fault, ailment.command, loses=NEW_CA), options=(("--new-ca",),)
-            )
-            yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
-        elif ailment.kind in (AilmentKind.LOCKED_OUT, AilmentKind.EXPIRED_CA):
-            yield from self.renewals(fault)
-        elif ailment.kind in MENDABLE:
-            yield Repair.by(fault, ailment.command)
-
     def unfinished(self) -> Iterator[Remedy]:
         """Yield advice on finishing what other commands have left undone, such as an upgrade."""
         desired = self.diagnosis.evidence.desired
@@ -439,7 +388,7 @@ class OwnMoves:
                 yield Remedy(f"The {operation.kind.value} is not finished:", operation.command)
         if desired and not self.operations and not desired.plan.changes_nothing:
             what = "A change is not finished, or the hosts have drifted from it. To finish it:"
-            yield Remedy(what, APPLY)
+            yield Remedy(what, APPLY.command)
 
     def tasks(
         self, cause: Finding, idle: tuple[str, ...], picture: Picture
@@ -475,13 +424,13 @@ class OwnMoves:
 
 
 def question_about_restore(
-    cause: Finding, restore: Restore, finishing: Command, lost: tuple[str, ...]
+    cause: Finding, restore: Restore, finishing: Request, lost: tuple[str, ...]
 ) -> Question:
     """Ask whether an interrupted restore is wanted. The way back to the old data comes first.
 
     That way needs the hosts that are `lost` since. Then `undo` can go back after the restore.
     """
-    finish = Repair.by(cause, finishing, "To finish it", loses=LOSSES["restore"])
+    finish = Repair.asking(cause, finishing, "To finish it", loses=LOSSES[Deed.RESTORE_LATEST])
     answers: tuple[ManualTask | Repair, ...] = (replace(finish, options=(ACCEPT_LOSS,)),)
     if set(lost) <= set(restore.lost):
         answers = (ManualTask(cause, way_to_cancel(restore)), *answers)

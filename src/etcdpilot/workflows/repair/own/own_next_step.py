@@ -18,7 +18,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
+from etcdpilot.model.next_step import Deed, ManualTask, NextStep, Question, Repair, Request, Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture
 from etcdpilot.model.reports.depth import Depth
@@ -43,17 +43,18 @@ from etcdpilot.workflows.change.lost_members import probe_lost_members
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.outdated_copies import REVERT
 from etcdpilot.workflows.change.planning_input import look
+from etcdpilot.workflows.change.repair_goal import RepairGoal, displaced_members, goal_of
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.diagnose import diagnose
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed, recorded_as_gone
+from etcdpilot.workflows.repair.moves import NEW_CA
 from etcdpilot.workflows.repair.next_step import blocking_disk_fault, next_step, task_for
 from etcdpilot.workflows.repair.own.backups import recovery_on_old_host, with_best_backup
-from etcdpilot.workflows.repair.own.goal import RepairGoal, displaced_members, goal_of
 from etcdpilot.workflows.repair.own.own_members import OwnMembers
-from etcdpilot.workflows.repair.own.own_moves import NEW_CA, OwnMoves
+from etcdpilot.workflows.repair.own.own_moves import OwnMoves
 from etcdpilot.workflows.repair.space import with_space_forecast
 
 MOST_REDIAGNOSES = 2  # the first may show that members have moved, which changes the goal
@@ -236,7 +237,7 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
         if not platform.context.connection.can_reset_password:
             return known
         text = "Is the password of root lost? A new one locks out whoever uses the old one."
-        reset = Repair.by(cause, Command("recover password"))
+        reset = Repair.asking(cause, Request(Deed.RESET_PASSWORD))
         reset = replace(reset, options=(("--reset-password",),))
         return Question(cause, Topic.STATE, text, (known, reset), denial.remedy)
     return None

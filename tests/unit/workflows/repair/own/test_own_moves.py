@@ -18,7 +18,7 @@ from etcdpilot.model.facts import (
     FindingFacts,
 )
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.next_step import ManualTask, Repair
+from etcdpilot.model.next_step import Deed, ManualTask, Repair, Request
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import CopyKind
@@ -29,8 +29,9 @@ from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.steps import StopMembers
+from etcdpilot.planning.repair.cures import ChosenMove
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-from etcdpilot.workflows.repair import own_changes
+from etcdpilot.workflows.repair import moves
 from etcdpilot.workflows.repair.own import own_moves
 from etcdpilot.workflows.repair.own.own_members import ANY_DATA, OwnMembers
 from etcdpilot.workflows.repair.own.own_moves import OwnMoves
@@ -40,7 +41,6 @@ from etcdpilot.workflows.repair.own.own_next_step import (
     own_next_step,
     without_ca_key,
 )
-from etcdpilot.workflows.repair.own_changes import CurePlanner, open_cure
 from tests.unit.data_copies import changed, data_copy
 from tests.unit.doctor_evidence import NOW, SERVICE, SILENT, cluster_evidence, desired, member
 from tests.unit.planning.checks.inputs import NAMES, A, B, inputs, running, status, stopped
@@ -66,8 +66,14 @@ def seen_as(*texts, **changes):
 def ways_of(move, picture, *findings, observed=None, operations=(), new_hosts=(), **evidence):
     """List the commands that would run, each with the options that it needs."""
     diagnosis = diagnosed(cluster_evidence(**evidence), *findings)
-    ways = OwnMoves(diagnosis, observed or inputs(), operations, new_hosts, {})
-    return [described(each) for each in ways.candidates_for(move, picture)]
+    observed = observed or inputs()
+    ways = OwnMoves(diagnosis, observed, operations, new_hosts, {})
+    platform = OwnMembers(goal_for(observed), None, diagnosis, observed, picture, ways, "host")
+    return [described(each) for each in moves.steps_for(move, picture, platform)]
+
+
+def goal_for(observed):
+    return Mock(cluster=Mock(wanted=observed.wanted, owns_configuration=True))
 
 
 def described(way):
@@ -221,7 +227,7 @@ async def test_a_recovery_gets_only_the_consent_that_was_given(
 ):
     target = "etcdpilot.workflows.backup.recovery.recovery_change"
     monkeypatch.setattr(target, lambda _, recovery: nullcontext(recovery))
-    repair = Repair(fault(), Remedy(), Command("recover quorum"), shown_loss=shown)
+    repair = Repair(fault(), Remedy(), shown_loss=shown, request=Request(Deed.RECOVER_QUORUM))
     recovery = await OwnMembers.change_for(Mock(), repair, unattended(options), AsyncExitStack())
     assert recovery.options == RestoreOptions("recover quorum", (), False, accepts, limit)
 
@@ -273,7 +279,7 @@ def test_yes_does_not_declare_the_key_of_a_ca_lost():
 
 def planner_for(cure, states, text):
     repair = Repair(fault(), Remedy(), move=Move(cure, (A,)))
-    return CurePlanner(repair, inputs(states=states, answers=[status(0)]), seen_as(text))
+    return ChosenMove(repair, inputs(states=states, answers=[status(0)]), seen_as(text))
 
 
 @cases(
@@ -307,9 +313,9 @@ def test_a_member_that_works_again_under_the_lock_is_not_removed():
 )
 async def test_the_alarm_corrupt_ends_only_if_all_voters_agree(monkeypatch, second, is_refused):
     evidence = cluster_evidence(second)
-    monkeypatch.setattr(own_changes, "look", AsyncMock(return_value=inputs()))
-    monkeypatch.setattr(own_changes, "look_at_members", AsyncMock(return_value=evidence))
-    plan = await own_changes.disarming().plan(Mock())
+    monkeypatch.setattr(moves, "look", AsyncMock(return_value=inputs()))
+    monkeypatch.setattr(moves, "look_at_members", AsyncMock(return_value=evidence))
+    plan = await moves.plan_disarming(Mock())
     assert bool(plan.refusals) is is_refused
 
 
@@ -317,7 +323,7 @@ def own_platform_with(picture, observed, operations=(), exists=True):
     diagnosis = diagnosed(cluster_evidence(**desired(exists=exists)), fault())
     ways = OwnMoves(diagnosis, observed, operations, (), {})
     context = Mock(wanted=observed.wanted)
-    platform = OwnMembers(None, context, diagnosis, observed, picture, ways, "host")
+    platform = OwnMembers(goal_for(observed), context, diagnosis, observed, picture, ways, "host")
     platform.would_help = AsyncMock(return_value=True)
     return platform
 
@@ -398,6 +404,6 @@ def test_yes_ends_no_maintenance(states, expected):
     },
 )
 async def test_a_move_for_a_member_does_not_run_a_whole_apply(cure, command, expected):
-    repair = Repair(fault(), Remedy(), Command(command), move=Move(cure, (A,)))
-    async with open_cure(repair, Mock(wanted=inputs().wanted), inputs(), seen_as()) as change:
-        assert isinstance(change.plan, CurePlanner) is expected
+    repair = Repair(fault(), Remedy(), move=Move(cure, (A,)), request=Request(Deed(command)))
+    async with own_platform_with(seen_as(), inputs()).open_change(repair) as change:
+        assert change.command == ("repair" if expected else command)

@@ -1,0 +1,176 @@
+"""Turns a move of the rule table into repairs, questions and tasks, and a repair into its change.
+
+What needs only etcd's API is the same for every cluster, and stands here. What stops, starts or
+edits a member is left to its `RepairPlatform`.
+"""
+
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager, nullcontext
+from copy import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import CRASH_LOOP
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.facts import Ailment, AilmentKind
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import (
+    ACCEPT_GUESS,
+    Deed,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+    Request,
+    Topic,
+)
+from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.repair_picture import Cure, Move, Picture
+from etcdpilot.model.reports.histories import differences_in
+from etcdpilot.model.steps.space_steps import DisarmCorrupt
+from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
+from etcdpilot.planning.repair.faults import FULL, cause_of, faults_in
+from etcdpilot.workflows.change.interface import Change, Goal
+from etcdpilot.workflows.change.planning_input import look
+from etcdpilot.workflows.commands import changes
+from etcdpilot.workflows.context.cluster import Cluster
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.repair.interface import RepairPlatform
+from etcdpilot.workflows.repair.space import ways_to_free_space
+
+NEW_CA = "Every client needs a new certificate."
+# These cures lose nothing, and need no decision.
+MENDING = {
+    AilmentKind.DRIFT: Deed.APPLY,
+    AilmentKind.ORIGINAL_FILES: Deed.RESTART,
+    AilmentKind.FRAGMENTED: Deed.DEFRAGMENT,
+    AilmentKind.OLD_PEER_URL: Deed.UPDATE_MEMBER,
+    AilmentKind.BAD_CERTIFICATE: Deed.RENEW,
+}
+
+
+def steps_for(move: Move, picture: Picture, platform: RepairPlatform) -> Iterator[NextStep]:
+    """Yield the repairs, questions or tasks that could make this move, the gentlest first.
+
+    `picture` includes the answers that are assumed, such as a lost host.
+    """
+    cluster, diagnosis = platform.cluster, platform.diagnosis
+    cause = cause_of(diagnosis, move)
+    if move.cure is Cure.REPLACE_HOST and not can_install(move.members[0], cluster):
+        yield Repair.asking(cause, Request(Deed.REMOVE_MEMBER, move.members[0]))
+        return
+    yield from platform.candidates_for(move, picture)
+    match move.cure:
+        case Cure.FREE_SPACE:
+            yield from ways_to_free_space(cause, diagnosis.evidence)
+        case Cure.DISARM:
+            purpose = "Compare the members, and clear the alarm"
+            yield Repair.asking(cause, Request(Deed.DISARM), purpose)
+        case Cure.MEND:
+            for fault in faults_in(diagnosis):
+                yield from cures_for(fault, platform)
+
+
+def can_install(name: str, cluster: Cluster) -> bool:
+    """Tell whether etcdpilot could install this member on another host."""
+    wanted = cluster.wanted
+    is_ours = cluster.owns_configuration and name in wanted.names
+    return is_ours and not wanted.abilities.follows_manager
+
+
+def cures_for(fault: Finding, platform: RepairPlatform) -> Iterator[NextStep]:
+    """Yield the repairs or questions for one fault of a cluster whose members all work.
+
+    A full or fragmented database needs only etcd's API. Drifted files, an old peer URL,
+    certificates and past crashes need the members' configuration. Other faults have no cure.
+    """
+    ailment = fault.facts.ailment
+    kind = ailment.kind if ailment else None
+    if kind is AilmentKind.FRAGMENTED:
+        yield Repair.asking(fault, Request(Deed.DEFRAGMENT))
+    if fault.rule in FULL:
+        yield from ways_to_free_space(fault, platform.diagnosis.evidence)
+    elif kind is AilmentKind.FRAGMENTED or not platform.cluster.owns_configuration:
+        return
+    elif fault.rule == CRASH_LOOP:
+        restart = Request(Deed.RESTART, fault.where)
+        reset = Repair.asking(fault, restart, "If so, a restart resets the count")
+        answers = (ManualTask(fault, Remedy(fault.remedy)), replace(reset, options=(ACCEPT_GUESS,)))
+        text = f"{fault.where} runs now. Is the cause of its crashes gone?"
+        yield Question(fault, Topic.CONSENT, text, answers)
+    elif kind is AilmentKind.AGING_CA:
+        rotation = Repair.asking(fault, Request(Deed.ROTATE_CA), loses=NEW_CA)
+        answer = replace(rotation, options=(("--new-ca",),))
+        yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
+    elif kind in (AilmentKind.LOCKED_OUT, AilmentKind.EXPIRED_CA):
+        yield from platform.renewals(fault)
+    elif ailment and kind in MENDING:
+        yield Repair.asking(fault, mending(ailment))
+
+
+def mending(ailment: Ailment) -> Request:
+    return Request(MENDING[ailment.kind], ailment.member, ailment.peer_url)
+
+
+def open_request(request: Request, cluster: Cluster) -> AbstractAsyncContextManager[Change]:
+    """Return a block with the change of a request. Its temporary files end with the block."""
+    deed, lost = request.deed, request.lost
+    if deed in (Deed.RECOVER_QUORUM, Deed.RECOVER_DATA):
+        member = request.member or None
+        return changes.recover_from_members(deed.value, cluster, lost=lost, member=member)
+    if deed in (Deed.RESTORE_LATEST, Deed.FINISH_RESTORE):
+        return changes.restore(
+            cluster, "latest" if deed is Deed.RESTORE_LATEST else None, lost=lost
+        )
+    return nullcontext(change_of(request, cluster))
+
+
+def change_of(request: Request, cluster: Cluster) -> Change:  # noqa: C901 - one case for each
+    """Make the change of a request that replaces no data."""
+    member, host = request.member, request.host
+    match request.deed:
+        case Deed.APPLY:
+            return changes.apply()
+        case Deed.UP:
+            return changes.up()
+        case Deed.RESTART:
+            return changes.restart(member=[member] if member else [])
+        case Deed.DEFRAGMENT:
+            return changes.defrag()
+        case Deed.COMPACT_OLD:
+            return changes.recover_nospace()
+        case Deed.COMPACT_ALL:
+            return changes.recover_nospace(keep_history=0)
+        case Deed.DISARM:
+            return Change("repair", plan_disarming, goal=Goal.KEEP_HEALTHY)
+        case Deed.REMOVE_MEMBER:
+            return changes.member_remove(cluster, member)
+        case Deed.REPLACE_MEMBER:
+            return changes.member_replace(cluster, member, host or None)
+        case Deed.UPDATE_MEMBER:
+            return changes.member_update(cluster, member, host)
+        case Deed.PROMOTE:
+            return changes.member_promote()
+        case Deed.RENEW:
+            return changes.pki_renew()
+        case Deed.RESCUE | Deed.RESCUE_WITH_NEW_CA:
+            return changes.pki_rescue(new_ca=request.deed is Deed.RESCUE_WITH_NEW_CA)
+        case Deed.ROTATE_CA:
+            return changes.pki_rotate_ca()
+        case Deed.RESET_PASSWORD:
+            return changes.recover_password()
+    raise AssertionError(f"{request.deed} needs `open_request`")
+
+
+async def plan_disarming(context: ClusterContext) -> Plan:
+    """Plan to clear the alarm CORRUPT, but refuse unless the voters' hashes are seen to agree."""
+    inputs = await look(context)
+    evidence = await look_at_members(context.connection, effort=Effort.COMPLETE)
+    voters = [member for member in evidence.members if member.entry and member.is_voter]
+    is_compared = len(voters) < 2 or all(isinstance(member.hash, Known) for member in voters)
+    refusals = []
+    if not is_compared or any(differences_in(evidence)):
+        what = "The alarm CORRUPT stays: the members' data differs, or could not be compared."
+        refusals.append(Refusal(what, "", Remedy(Command("doctor --compare-data")), "I22"))
+    return plan_of(inputs, [DisarmCorrupt()], refusals, without=NO_HOST_CHANGES)
