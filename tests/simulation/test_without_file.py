@@ -38,7 +38,7 @@ def each(name, *members):
     ("draw", "seeds"),
     [
         (draw_without_file, range(9420001, 9420005)),
-        (draw_regret_without_file, range(9420000, 9420002)),
+        (draw_regret_without_file, (9420000, 9420025)),
         long_case(draw_without_file, range(9420005, 9420030)),
         long_case(draw_regret_without_file, range(9420002, 9420015)),
     ],

@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
@@ -10,6 +12,7 @@ from etcdpilot.model.repair_picture import HostState, MemberPicture, Seat
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.way_back import by_restore
+from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.change.abandoned_restores import clear_up_after_restore
 from etcdpilot.workflows.change.lost_hosts import left_out, record_returns, recorded_lost
@@ -41,7 +44,14 @@ async def find_step(
             diagnosis = await with_space_forecast(diagnosis, context.connection, run)
         from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 
-        return await foreign_next_step(cluster, diagnosis, run.attempts, run, is_settled=is_settled)
+        platform, step = await foreign_next_step(
+            cluster, diagnosis, run.attempts, run, is_settled=is_settled
+        )
+        if step is None:
+            statuses = statuses_of(diagnosis.evidence).values()
+            for cluster_id in {as_hex(status.cluster_id) for status in statuses}:
+                note_killed_change(StateFolder(cluster.root or root_without_file(cluster_id)), run)
+        return platform, step
     except EtcdpilotError as error:
         if not cluster.owns_configuration:
             raise
@@ -74,11 +84,16 @@ async def find_own_step(
         if not run.dry_run:
             record_returns(platform.context, "repair")
         step = await own_next_step(platform, run)
-        if step is None:  # a change was killed in its last step
-            report.given_up += [copy for copy in context.state.read(GIVEN_UP) if copy.name]
+        if step is None:
+            note_killed_change(context.state, run)
             if not run.dry_run:
                 await clear_up_after_restore(platform.context, "repair")
         return platform, step
+
+
+def note_killed_change(state: StateFolder, run: RepairRun) -> None:
+    """Let the summary show the way back of a change that was killed in or after its last step."""
+    run.report.given_up += [copy for copy in state.read(GIVEN_UP) if copy.name]
 
 
 def is_gone(member: MemberPicture) -> bool:
