@@ -243,9 +243,10 @@ def test_the_start_takes_longer_than_systemd_allows(site):
 
 
 @only_long
-def test_all_certificates_have_expired(three_hosts, tmp_path):
+@pytest.mark.parametrize("ca_too", [False, True])
+def test_all_certificates_have_expired(three_hosts, tmp_path, ca_too):
     site = Broken(three_hosts, tmp_path, ALLBLUE)
-    site.expire()
+    site.expire(ca_too=ca_too)
     site.restart_after(":")
     site.repair()
     site.assert_whole()

@@ -116,15 +116,14 @@ def regret(reader: Reader, ledger: Ledger) -> None:
 def let_the_ca_expire(reader: Reader, ledger: Ledger) -> None:
     """Only one host has its key. The ledger's client keeps its certificate, and gets the new CA."""
     first, (authority, key_path) = ledger.hosts[0], ETCDADM.authority
-    key, renewed = first.read(key_path).encode(), (authority, ETCDADM.certificates[1][0])
+    key, renewed = first.read(key_path).encode(), (authority, ETCDADM.certificates[0][0])
+    expired_ca = redated(first.read(authority).encode(), key, -1)
     for host in ledger.hosts:
-        host.run("systemctl kill -s KILL etcd; systemctl stop etcd")
-        for file in (host.root / path.lstrip("/") for path in renewed):
-            file.write_bytes(redated(file.read_bytes(), key, -1))
+        ca_file, server = (host.root / path.lstrip("/") for path in renewed)
+        ca_file.write_bytes(expired_ca)
+        server.write_bytes(redated(server.read_bytes(), key, -1))
         if host is not first:
             host.run(f"rm {key_path}")
-    for host in ledger.hosts:
-        host.run("systemctl start --no-block etcd")
 
     def other_files() -> list[str]:
         lines = (line for host in ledger.hosts for line in files_of(host).splitlines())
@@ -132,7 +131,10 @@ def let_the_ca_expire(reader: Reader, ledger: Ledger) -> None:
 
     before = other_files()
     said = " ".join(reader.follow(*REPAIR).split())
-    assert "each client needs the new ca.crt" in said and f"{authority} on {first.address}" in said
+    assert (
+        "Each client still needs the new ca.crt" in said
+        and f"{authority} on {first.address}" in said
+    )
     assert other_files() == before and adoptions(reader) == []
     assert len({host.read(authority) for host in ledger.hosts}) == 1
     (ledger.certificates / "ca.crt").write_text(first.read(authority))

@@ -167,7 +167,8 @@ class CertificateEdit(FileEdit, frozen=True):
 
     @property
     def wording(self) -> Remedy:
-        return Remedy(f"Renew {self.path}{self.target.on_host}.")
+        place = f"{self.path}{self.target.on_host}"
+        return Remedy(f"Sign the CA in {place} again." if self.is_authority else f"Renew {place}.")
 
 
 def split_lines(text: str) -> tuple[str, ...]:

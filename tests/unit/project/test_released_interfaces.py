@@ -38,6 +38,7 @@ def test_all_released_commits_are_recorded():
 REMOVED = {
     "command etcdpilot backup schedule has lost --cron",
     "command etcdpilot health is missing",
+    "python Means has lost ADOPTION",
     "python Status has lost .inquiry",
     "python Status has lost .observed",
     "steps has lost ChangeVolumes",

@@ -6,7 +6,7 @@ A chart's scripts change the member list at any time, so each step checks that l
 from typing import ClassVar
 
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import DataEffect, Effects, OfMember, Trait
+from etcdpilot.model.steps.step_facts import NO_EFFECT, DataEffect, Effects, OfMember, Trait
 
 
 class VolumeStep(OfMember, frozen=True):
@@ -20,12 +20,10 @@ class VolumeStep(OfMember, frozen=True):
     explaining = ("through", "attempt")
     traits = Trait.NEEDS_NO_MEMBERS | Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
     text: ClassVar[str]
-    on_data: ClassVar[tuple[DataEffect, ...]]
     reaches: ClassVar[MemberState]
 
-    @property
-    def effects(self) -> Effects:
-        return dict.fromkeys(self.on_data, (self.member,))
+    def on_data(self, *effects: DataEffect) -> Effects:
+        return dict.fromkeys(effects, (self.member,))
 
     def __str__(self) -> str:
         text = self.text.format(self.member)
@@ -39,31 +37,40 @@ class EmptyVolume(VolumeStep, frozen=True):
     """Stop a member, rename the data on its volume, and block its starts."""
 
     text = "stop {}, and set any data of it aside"
-    on_data = (DataEffect.REMOVES, DataEffect.DISMISSES, DataEffect.SETS_ASIDE)
     reaches = MemberState.ABSENT
+
+    @property
+    def effects(self) -> Effects:
+        return self.on_data(DataEffect.REMOVES, DataEffect.DISMISSES, DataEffect.SETS_ASIDE)
 
 
 class AddEmptyMember(VolumeStep, frozen=True):
     """Add a member with a new ID, in place of any entry with its peer URLs."""
 
     text = "add {} to the member list"
-    on_data = (DataEffect.ADMITS,)
     reaches = MemberState.ADDED
+
+    @property
+    def effects(self) -> Effects:
+        return self.on_data(DataEffect.ADMITS)
 
 
 class StartEmptyMember(VolumeStep, frozen=True):
     """Give a member an empty WAL with its new ID, and start it."""
 
     text = "start {} with an empty WAL"
-    on_data = (DataEffect.FILLS,)
     reaches = MemberState.LEARNING
+
+    @property
+    def effects(self) -> Effects:
+        return self.on_data(DataEffect.FILLS)
 
 
 class AwaitVote(VolumeStep, frozen=True):
     """Wait until a new member has started, promote it if it is a learner, and wait until ready."""
 
     text = "let {} vote once it has caught up"
-    on_data = ()
+    effects = NO_EFFECT
     reaches = MemberState.VOTING
 
 
@@ -71,8 +78,11 @@ class RecreatePod(VolumeStep, frozen=True):
     """Make the whole rejoin of a member whose data ends with its pod."""
 
     text = "delete the pod of {} with its emptyDir, and let the new one join"
-    on_data = (DataEffect.REMOVES, DataEffect.DELETES, DataEffect.FILLS)
     reaches = MemberState.VOTING
+
+    @property
+    def effects(self) -> Effects:
+        return self.on_data(DataEffect.REMOVES, DataEffect.DELETES, DataEffect.FILLS)
 
 
 RejoinStep = EmptyVolume | AddEmptyMember | StartEmptyMember | AwaitVote | RecreatePod

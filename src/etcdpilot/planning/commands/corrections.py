@@ -28,6 +28,7 @@ from etcdpilot.planning.converge.members import departure_of, hand_over, leads
 from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
 
 TRUE = ("1", "t", "true")
+SAME_CA = "The expired CA keeps its key, so the certificates of the clients stay valid."
 RESTART_TOGETHER = "etcd reads its CA only at its start. Writes pause until a quorum has restarted."
 WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
 
@@ -91,6 +92,8 @@ def renewal_plan(
     if starting:
         steps.append(CorrectMembers(restart.members, restart.corrections))
     warnings = list(api_server_warnings(starting))
+    if any(member.correction.renewed_authorities for member in members):
+        warnings.append(SAME_CA)
     without: OptOuts = {**WAS_READ, "login": "Only files of certificates change."}
     if any(member.may_vote for member in starting):
         warnings.append(RESTART_TOGETHER)

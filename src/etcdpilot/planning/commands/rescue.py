@@ -258,7 +258,7 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"The key of {name} is not in the state directory.",
                 "Without it, no certificate can be signed that the members trust.",
                 Remedy(
-                    f"If you have it, repeat {mention('repair')} or the adoption with `--ca-key FILE`."
+                    f"If you have it, repeat {mention('adopt')} with `--ca-key FILE`."
                     if inputs.wanted.adopted
                     else "",
                     "If etcdpilot has created it, import it from that machine:",

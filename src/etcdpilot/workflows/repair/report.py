@@ -175,8 +175,7 @@ def tasks_for_clients(step: RenewInPlace) -> list[Remedy]:
     for correction in step.corrections:
         if paths := correction.renewed_authorities:
             place = f"{listed(paths)}{correction.target.on_host}"
-            what = "The clients' own certificates stay valid, but each client needs the new ca.crt."
-            return [Remedy(f"{what} Copy it from {place}.")]
+            return [Remedy(f"Each client still needs the new ca.crt. Copy it from {place}.")]
     return []
 
 
