@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from etcdpilot.backups.save import Saved
-    from etcdpilot.drivers.member_volume import MemberVolume
+    from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.etcd.answers import MemberAdded
 
 NOW_SECONDS = 0.05
@@ -76,7 +76,7 @@ class StepContext:
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     problems: list[str] = field(default_factory=list)  # that do not stop the present step
-    volumes: Mapping[str, MemberVolume] = field(default_factory=dict)  # of containers or a chart
+    volumes: Mapping[str, RejoinVolume] = field(default_factory=dict)  # of containers or a chart
     added: dict[str, MemberAdded] = field(default_factory=dict)  # those of them with a new ID
     planned: tuple[PlannedStep, ...] = ()
     compacted: set[str] = field(default_factory=set)  # members that have finished a compaction

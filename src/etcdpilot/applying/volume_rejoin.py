@@ -20,7 +20,7 @@ from etcdpilot.model.steps.rejoin_steps import (
     AddEmptyMember,
     AwaitVote,
     EmptyVolume,
-    RecreatePod,
+    RecreateMember,
     RejoinStep,
     StartEmptyMember,
 )
@@ -58,7 +58,7 @@ class VolumeRejoin:
             case AwaitVote():
                 if not await self.wait_until_voter(added[name].member):
                     await self.begin_again()
-            case RecreatePod():
+            case RecreateMember():
                 await self.recreate()
 
     async def empty(self) -> None:

@@ -5,7 +5,7 @@ from typing import Protocol
 from etcdpilot.hosts.data_directory.member_data import MemberData
 
 
-class MemberVolume(Protocol):
+class RejoinVolume(Protocol):
     """Is one member to the steps of `model/steps/rejoin_steps.py`."""
 
     data: MemberData

@@ -118,7 +118,7 @@ class Deed(Enum):
     FINISH_RESTORE = "restore"
 
 
-class Request(Struct, frozen=True):
+class RepairRequest(Struct, frozen=True):
     """Describes the change that a repair makes. Its command is derived, and only for people."""
 
     deed: Deed
@@ -163,10 +163,12 @@ class Repair(Struct, frozen=True):
     means: Means = Means.PLAN
     single: Command | None = None  # its own command, if the advice names `repair` instead
     stops_quorum: bool = False  # a rebuild in place of a rejoin, which no other answer allows
-    request: Request | None = None
+    request: RepairRequest | None = None
 
     @classmethod
-    def asking(cls, cause: Finding, request: Request, purpose: str = "", loses: str = "") -> Self:
+    def asking(
+        cls, cause: Finding, request: RepairRequest, purpose: str = "", loses: str = ""
+    ) -> Self:
         """Make a repair that carries out a request, and advises its command."""
         return replace(cls.by(cause, request.command, purpose, loses), request=request)
 

@@ -64,7 +64,7 @@ def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice | Fix:
     if issuer is IssuedBy.OTHER and expired:
         return (
             "Sign it again with its key, so that the certificates stay valid. Without that key, create a new CA, "
-            "and issue them all again. Give the new file to all members and clients, and restart the members together."
+            "and issue them all again. All members and clients need the new file."
         )
     if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER, IssuedBy.KUBEADM):
         return (

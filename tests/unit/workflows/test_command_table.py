@@ -23,7 +23,7 @@ from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.next_step import RESTORES, Deed, Request
+from etcdpilot.model.next_step import RESTORES, Deed, RepairRequest
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.planning.commands import open_operations
@@ -153,9 +153,11 @@ OF_A_MEMBER = {
 }
 
 
-@pytest.mark.parametrize("deed", [x for x in Deed if Request(x).verb not in (*RESTORES, "repair")])
+@pytest.mark.parametrize(
+    "deed", [x for x in Deed if RepairRequest(x).verb not in (*RESTORES, "repair")]
+)
 def test_the_command_that_a_repair_prints_makes_the_change_of_its_request(deed, cluster):
-    request = Request(deed, *OF_A_MEMBER.get(deed, ()))
+    request = RepairRequest(deed, *OF_A_MEMBER.get(deed, ()))
     typed = from_command_line(" ".join(request.command.words), cluster)
     assert contents(change_of(request, cluster)) == typed
 

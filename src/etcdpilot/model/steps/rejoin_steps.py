@@ -74,7 +74,7 @@ class AwaitVote(VolumeStep, frozen=True):
     reaches = MemberState.VOTING
 
 
-class RecreatePod(VolumeStep, frozen=True):
+class RecreateMember(VolumeStep, frozen=True):
     """Make the whole rejoin of a member whose data ends with its pod."""
 
     text = "delete the pod of {} with its emptyDir, and let the new one join"
@@ -85,4 +85,4 @@ class RecreatePod(VolumeStep, frozen=True):
         return self.on_data(DataEffect.REMOVES, DataEffect.DELETES, DataEffect.FILLS)
 
 
-RejoinStep = EmptyVolume | AddEmptyMember | StartEmptyMember | AwaitVote | RecreatePod
+RejoinStep = EmptyVolume | AddEmptyMember | StartEmptyMember | AwaitVote | RecreateMember

@@ -12,7 +12,7 @@ from etcdpilot.model.steps.rejoin_steps import (
     AddEmptyMember,
     AwaitVote,
     EmptyVolume,
-    RecreatePod,
+    RecreateMember,
     RejoinStep,
     StartEmptyMember,
 )
@@ -50,7 +50,7 @@ class VolumeJoiner(Joiner):
 
     def admit(self, *, as_voter: bool) -> Iterator[Step]:
         """Yield the step that adds the member to etcd, or recreates its pod if it has no claim."""
-        kind = AddEmptyMember if self.keeps_volume else RecreatePod
+        kind = AddEmptyMember if self.keeps_volume else RecreateMember
         yield kind(self.name, self.through, self.attempt, as_voter)
 
     def start(self, state: MemberState) -> Iterator[Step]:

@@ -24,7 +24,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedCo
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from etcdpilot.drivers.member_volume import MemberVolume
+    from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.reports.status import Status
     from etcdpilot.model.reports.way_back import WayBack
@@ -120,7 +120,7 @@ class Change(Struct, frozen=True):
     basis: str | None = None  # the text to plan from, in place of that of the cluster file
     applies: Purpose = no_edit  # selects the pending edits of the cluster file that it applies
     rejoining: tuple[str, ...] = ()  # members that later changes add, after this one's removal
-    volumes: Mapping[str, MemberVolume] = {}  # of containers or a chart's pods, by member
+    volumes: Mapping[str, RejoinVolume] = {}  # of containers or a chart's pods, by member
     read_copies: Copies = NO_COPIES  # on volumes that the gate cannot read
     repair_id: str = ""  # of the `repair` that it is a part of
     # adds to a plan what a narrower `keep` deletes; without it, such an edit stays pending

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from etcdpilot.applying.executor import StepExecutor
-    from etcdpilot.drivers.member_volume import MemberVolume
+    from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.model.plans.agreement import ComparedVoters
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -168,7 +168,7 @@ async def apply(
     *,
     compared: ComparedVoters | None = None,
     own_units: dict[str, list[FileToWrite]] | None = None,
-    volumes: Mapping[str, MemberVolume] | None = None,
+    volumes: Mapping[str, RejoinVolume] | None = None,
     is_automatic: bool = False,
 ) -> AsyncGenerator[Event]:
     """Carry out the steps of an agreed plan, and yield an event as each begins and ends.

@@ -40,7 +40,7 @@ from etcdpilot.model.units import size
 from etcdpilot.observing.members.member_status import ask_only
 
 if TYPE_CHECKING:
-    from etcdpilot.drivers.member_volume import MemberVolume
+    from etcdpilot.drivers.member_volume import RejoinVolume
     from etcdpilot.hosts.data_directory.member_data import MemberData
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.model.etcd.answers import MemberStatus
@@ -182,7 +182,7 @@ async def with_room_to_join(
     plan: Plan,
     context: ClusterContext,
     later: Sequence[str] = (),
-    volumes: Mapping[str, MemberVolume] | None = None,
+    volumes: Mapping[str, RejoinVolume] | None = None,
 ) -> Plan:
     """Refuse the plan if a member that joins has no disk space for the leader's database.
 

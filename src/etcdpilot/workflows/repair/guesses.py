@@ -12,7 +12,7 @@ from etcdpilot.model.next_step import (
     Deed,
     Question,
     Repair,
-    Request,
+    RepairRequest,
     Topic,
 )
 
@@ -25,7 +25,7 @@ def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) ->
     """
     edits = edits or fault.facts.edits
     edits_cluster_file = any(isinstance(edit, SpecEdit) for edit in edits)
-    request = Request(Deed.APPLY) if edits_cluster_file else None
+    request = RepairRequest(Deed.APPLY) if edits_cluster_file else None
     command = request.command if request else None
     may_lose = any(isinstance(edit, Rejoin) and edit.is_guess for edit in edits)
     remedy = Remedy(wording_of(edits), command, edits=edits)

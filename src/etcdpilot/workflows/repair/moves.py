@@ -21,7 +21,7 @@ from etcdpilot.model.next_step import (
     NextStep,
     Question,
     Repair,
-    Request,
+    RepairRequest,
     Topic,
 )
 from etcdpilot.model.plans.plans import Plan, Refusal
@@ -58,7 +58,7 @@ def steps_for(move: Move, picture: Picture, platform: RepairPlatform) -> Iterato
     cluster, diagnosis = platform.cluster, platform.diagnosis
     cause = cause_of(diagnosis, move)
     if move.cure is Cure.REPLACE_HOST and not can_install(move.members[0], cluster):
-        yield Repair.asking(cause, Request(Deed.REMOVE_MEMBER, move.members[0]))
+        yield Repair.asking(cause, RepairRequest(Deed.REMOVE_MEMBER, move.members[0]))
         return
     yield from platform.candidates_for(move, picture)
     match move.cure:
@@ -66,7 +66,7 @@ def steps_for(move: Move, picture: Picture, platform: RepairPlatform) -> Iterato
             yield from ways_to_free_space(cause, diagnosis.evidence)
         case Cure.DISARM:
             purpose = "Compare the members, and clear the alarm"
-            yield Repair.asking(cause, Request(Deed.DISARM), purpose)
+            yield Repair.asking(cause, RepairRequest(Deed.DISARM), purpose)
         case Cure.MEND:
             for fault in faults_in(diagnosis):
                 yield from cures_for(fault, platform)
@@ -88,19 +88,19 @@ def cures_for(fault: Finding, platform: RepairPlatform) -> Iterator[NextStep]:
     ailment = fault.facts.ailment
     kind = ailment.kind if ailment else None
     if kind is AilmentKind.FRAGMENTED:
-        yield Repair.asking(fault, Request(Deed.DEFRAGMENT))
+        yield Repair.asking(fault, RepairRequest(Deed.DEFRAGMENT))
     if fault.rule in FULL:
         yield from ways_to_free_space(fault, platform.diagnosis.evidence)
     elif kind is AilmentKind.FRAGMENTED or not platform.cluster.owns_configuration:
         return
     elif fault.rule == CRASH_LOOP:
-        restart = Request(Deed.RESTART, fault.where)
+        restart = RepairRequest(Deed.RESTART, fault.where)
         reset = Repair.asking(fault, restart, "If so, a restart resets the count")
         answers = (ManualTask(fault, Remedy(fault.remedy)), replace(reset, options=(ACCEPT_GUESS,)))
         text = f"{fault.where} runs now. Is the cause of its crashes gone?"
         yield Question(fault, Topic.CONSENT, text, answers)
     elif kind is AilmentKind.AGING_CA:
-        rotation = Repair.asking(fault, Request(Deed.ROTATE_CA), loses=NEW_CA)
+        rotation = Repair.asking(fault, RepairRequest(Deed.ROTATE_CA), loses=NEW_CA)
         answer = replace(rotation, options=(("--new-ca",),))
         yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
     elif kind in (AilmentKind.LOCKED_OUT, AilmentKind.EXPIRED_CA):
@@ -109,11 +109,11 @@ def cures_for(fault: Finding, platform: RepairPlatform) -> Iterator[NextStep]:
         yield Repair.asking(fault, mending(ailment))
 
 
-def mending(ailment: Ailment) -> Request:
-    return Request(MENDING[ailment.kind], ailment.member, ailment.peer_url)
+def mending(ailment: Ailment) -> RepairRequest:
+    return RepairRequest(MENDING[ailment.kind], ailment.member, ailment.peer_url)
 
 
-def open_request(request: Request, cluster: Cluster) -> AbstractAsyncContextManager[Change]:
+def open_request(request: RepairRequest, cluster: Cluster) -> AbstractAsyncContextManager[Change]:
     """Return a block with the change of a request. Its temporary files end with the block."""
     deed, lost = request.deed, request.lost
     if deed in (Deed.RECOVER_QUORUM, Deed.RECOVER_DATA):
@@ -126,7 +126,7 @@ def open_request(request: Request, cluster: Cluster) -> AbstractAsyncContextMana
     return nullcontext(change_of(request, cluster))
 
 
-def change_of(request: Request, cluster: Cluster) -> Change:  # noqa: C901 - one case for each
+def change_of(request: RepairRequest, cluster: Cluster) -> Change:  # noqa: C901 - one case for each
     """Make the change of a request that replaces no data."""
     member, host = request.member, request.host
     match request.deed:

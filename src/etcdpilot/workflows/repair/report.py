@@ -116,9 +116,10 @@ class RepairReport:
             self.afterwards.append(comparison_task(step.member, kept_at))
         if isinstance(step, RenewInPlace):
             self.afterwards += tasks_for_clients(step)
-        if isinstance(step, CorrectMembers | RenewInPlace):
-            for correction in step.corrections:
-                self.changes += describe_changes(correction)
+        match step:
+            case CorrectMembers() | RenewInPlace():
+                for correction in step.corrections:
+                    self.changes += describe_changes(correction)
 
     def files_kept_by(self, step: Step, kept_at: str) -> Iterator[tuple[str, str]]:
         """Yield the member or host, and the path, of each old file that a step has kept."""

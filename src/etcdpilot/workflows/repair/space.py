@@ -19,7 +19,7 @@ from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.space import Compaction, SpaceForecast, is_nearly_full
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import Deed, Question, Repair, Request, Topic
+from etcdpilot.model.next_step import Deed, Question, Repair, RepairRequest, Topic
 from etcdpilot.model.reports.contents import Contents
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, active_alarms
@@ -54,10 +54,10 @@ def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Re
     forecast = evidence.space
     compactions = [forecast.choice] if forecast else [*Compaction]
     if Compaction.OLD_HISTORY in compactions:
-        yield Repair.asking(cause, Request(Deed.COMPACT_OLD))
+        yield Repair.asking(cause, RepairRequest(Deed.COMPACT_OLD))
     if Compaction.ALL_HISTORY in compactions:
         text = "May the history of the keys be deleted (compacted)? Their current values stay."
-        compaction = Repair.asking(cause, Request(Deed.COMPACT_ALL))
+        compaction = Repair.asking(cause, RepairRequest(Deed.COMPACT_ALL))
         answer = replace(compaction, remedy=DELETE_HISTORY, options=(CONSENT,))
         yield Question(cause, Topic.CONSENT, text, (answer,))
     if forecast and forecast.choice is None:

@@ -13,7 +13,7 @@ from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.observation import LoginRefused
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
-from etcdpilot.model.steps.rejoin_steps import RecreatePod
+from etcdpilot.model.steps.rejoin_steps import RecreateMember
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
     BlockStarts,
@@ -124,7 +124,7 @@ def test_a_member_that_serves_beside_the_quorum_is_not_spare(status, is_refused)
 
 
 def test_a_plan_says_that_an_empty_dir_is_not_kept():
-    (warning,) = stops.unkept_data_warnings(inputs(), [RecreatePod(A)])
+    (warning,) = stops.unkept_data_warnings(inputs(), [RecreateMember(A)])
     assert f"No copy of the data of {A}" in warning
 
 

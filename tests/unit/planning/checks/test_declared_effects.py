@@ -12,7 +12,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps import step_facts
 from etcdpilot.model.steps.correction_steps import CorrectMembers
 from etcdpilot.model.steps.move_in_steps import RetireOldPod
-from etcdpilot.model.steps.rejoin_steps import RecreatePod
+from etcdpilot.model.steps.rejoin_steps import RecreateMember
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
@@ -78,7 +78,7 @@ def renaming(path):
         ([DropV2Store("", "")], "dropped"),
         ([ActivateRestoredData((A,)), StartMembers((A,))], "abandoned"),
         ([BlockStarts((A,))], "abandoned closing"),
-        ([RecreatePod(A)], "set_aside removed filled removed_first"),
+        ([RecreateMember(A)], "set_aside removed filled removed_first"),
         ([PrepareData((A,), "")], ""),
     ],
 )

@@ -21,7 +21,7 @@ from etcdpilot.model.next_step import (
     Means,
     Question,
     Repair,
-    Request,
+    RepairRequest,
     Topic,
 )
 from etcdpilot.model.repair_picture import Cure, Move
@@ -43,7 +43,7 @@ RECOVER = Repair(
     Remedy(),
     Command("recover quorum"),
     move=Move(Cure.REBUILD),
-    request=Request(Deed.RECOVER_QUORUM),
+    request=RepairRequest(Deed.RECOVER_QUORUM),
 )
 LOSS = Question(fault(), Topic.DATA_LOSS, "?", (replace(REJOIN, options=(ACCEPT_LOSS,)),))
 

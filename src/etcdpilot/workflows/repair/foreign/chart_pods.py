@@ -30,7 +30,7 @@ from etcdpilot.model.next_step import (
     Means,
     NextStep,
     Repair,
-    Request,
+    RepairRequest,
 )
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -289,7 +289,7 @@ class ChartMembers(VolumeMembers):
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         """Yield the repairs that could make this move. Unfinished work comes first."""
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
-            yield Repair.asking(INTERRUPTED, Request(Deed.PROMOTE), "Finish it")
+            yield Repair.asking(INTERRUPTED, RepairRequest(Deed.PROMOTE), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
             yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
         elif move.cure is Cure.CALL_PERSON and self.rollout:

@@ -45,7 +45,7 @@ class EngineSupervisor:
 
 @dataclass
 class ContainerVolume:
-    """Is the `MemberVolume` of a container, and notices if that crash-loops."""
+    """Is the `RejoinVolume` of a container, and notices if that crash-loops."""
 
     data: MemberData
     member: ForeignMember

@@ -39,7 +39,15 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.next_step import REPAIR, Deed, ManualTask, Means, NextStep, Repair, Request
+from etcdpilot.model.next_step import (
+    REPAIR,
+    Deed,
+    ManualTask,
+    Means,
+    NextStep,
+    Repair,
+    RepairRequest,
+)
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
@@ -199,7 +207,7 @@ class ForeignMembers:
                 yield from self.rejoin_or_removal(cause, move.cure, members[0], picture)
             case Cure.PROMOTE:  # a new learner may be somebody's work in progress
                 for fault, _ in self.ailments(AilmentKind.READY_LEARNER):
-                    yield Repair.asking(fault, Request(Deed.PROMOTE), "Promote the learner")
+                    yield Repair.asking(fault, RepairRequest(Deed.PROMOTE), "Promote the learner")
             case Cure.RENEW:
                 yield from self.renewals(cause)
             case Cure.CALL_PERSON:
@@ -284,7 +292,9 @@ class ForeignMembers:
             entry = view.entry
             name = f"{entry.id:x}" if entry and not entry.name else view.name
             remedy = Remedy(f"Remove {view.name}, and let it rejoin later:", REPAIR)
-            yield replace(Repair.asking(cause, Request(Deed.REMOVE_MEMBER, name)), remedy=remedy)
+            yield replace(
+                Repair.asking(cause, RepairRequest(Deed.REMOVE_MEMBER, name)), remedy=remedy
+            )
         elif is_decided or member.seat is Seat.VOTER:
             edits = self.edits_before_rejoin(view.installed)
             edits.append(Rejoin(target_of(view.installed)))

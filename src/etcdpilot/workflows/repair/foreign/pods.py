@@ -43,7 +43,7 @@ ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}
 
 @dataclass
 class PodVolume:
-    """Is the `MemberVolume` of a chart's pod, in an order that its scripts cannot spoil.
+    """Is the `RejoinVolume` of a chart's pod, in an order that its scripts cannot spoil.
 
     A stop hook removes the member, so the pod ends before that is added. The next pod crashes until
     it has its WAL. Since chart 11 it would hang, but has no hook, so a pod with a claim ends last.

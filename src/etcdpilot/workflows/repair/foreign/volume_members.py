@@ -7,7 +7,7 @@ from copy import replace
 from functools import partial
 
 from etcdpilot.diagnosing.database.histories import answering_copies
-from etcdpilot.drivers.member_volume import MemberVolume
+from etcdpilot.drivers.member_volume import RejoinVolume
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import StalePlanError
@@ -45,7 +45,7 @@ class VolumeMembers(ForeignMembers, ABC):
         """
 
     @abstractmethod
-    def volume_of(self, name: str) -> MemberVolume:
+    def volume_of(self, name: str) -> RejoinVolume:
         """Return the volume of this member, and how its manager lets it rejoin."""
 
     def joiner_of(self, name: str) -> VolumeJoiner:

@@ -23,7 +23,7 @@ from etcdpilot.model.next_step import (
     NextStep,
     Question,
     Repair,
-    Request,
+    RepairRequest,
 )
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture, Seat
@@ -189,7 +189,7 @@ class OwnMembers:
         request, (cure, names) = repair.request, repair.move
         follows_manager = self.cluster.wanted.abilities.follows_manager
         if cure is Cure.REMOVE and follows_manager:
-            request = Request(Deed.REMOVE_MEMBER, names[0])
+            request = RepairRequest(Deed.REMOVE_MEMBER, names[0])
         if request and (follows_manager or not is_narrow(repair)):
             return open_request(request, self.cluster)
         change = Change("repair", partial(plan_move, ChosenMove(repair, self.inputs, self.picture)))
@@ -220,7 +220,7 @@ class OwnMembers:
             require_signers(plan, context.wanted, state)
         return plan
 
-    async def plan_without_data(self, request: Request) -> Plan:
+    async def plan_without_data(self, request: RepairRequest) -> Plan:
         """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
         from etcdpilot.workflows.backup.restore_plans import staying_members, with_left_out
 

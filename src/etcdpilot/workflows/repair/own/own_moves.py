@@ -29,7 +29,7 @@ from etcdpilot.model.next_step import (
     Option,
     Question,
     Repair,
-    Request,
+    RepairRequest,
     Topic,
 )
 from etcdpilot.model.plans.plans import PlanningInput
@@ -63,7 +63,11 @@ LOSSES = {
     Deed.RECOVER_DATA: "Writes that cannot be read any more are lost.",
     Deed.RESTORE_LATEST: "Writes since the backup are lost.",
 }
-APPLY = Request(Deed.APPLY)
+CONSENTS = {
+    REBUILD: "Shall the cluster be rebuilt?",
+    ACCEPT_LOSS: "Do you accept a loss of writes?",
+}
+APPLY = RepairRequest(Deed.APPLY)
 # What `apply` has left undone, or cannot do. A repair only names these.
 OF_OTHER_COMMANDS = (INTERRUPTED_CHANGE, DRIFTED, APPLY_BLOCKED)
 
@@ -105,7 +109,7 @@ class OwnMoves:
 
     def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterator[Repair]:
         """Yield the two commands that can start or restart these members: `apply` and `up`."""
-        requests = [APPLY, Request(Deed.UP)]
+        requests = [APPLY, RepairRequest(Deed.UP)]
         if self.inputs.wanted.is_from_resource:  # it has no record of how it last ran
             requests.reverse()
         hosts = self.inputs.observed.reachable
@@ -131,7 +135,7 @@ class OwnMoves:
         elif needs_tls_migration(self.inputs):
             yield self.question_about_tls_change(cause, name)
         elif member.seat is Seat.VOTER:
-            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name))
+            yield Repair.asking(cause, RepairRequest(Deed.REPLACE_MEMBER, name))
         else:
             yield Repair.asking(cause, APPLY, f"Let {name} join")
 
@@ -185,23 +189,23 @@ class OwnMoves:
         if not wanted.abilities.needs_host and needs_tls_migration(self.inputs):
             yield self.question_about_tls_change(cause, name)
         elif not wanted.abilities.needs_host:
-            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name))
+            yield Repair.asking(cause, RepairRequest(Deed.REPLACE_MEMBER, name))
         elif old in wanted.former_names and old in voting(self.inputs.observed):
             host = wanted.machine(old).host
             purpose = f"Take the move back. The member still works on {host}"
-            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name, host), purpose)
+            yield Repair.asking(cause, RepairRequest(Deed.REPLACE_MEMBER, name, host), purpose)
         elif free := [each for each in offered if each and each not in taken]:
             purpose = f"Replace it on {free[0]}. It copies the data from the others"
-            yield Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name, free[0]), purpose)
+            yield Repair.asking(cause, RepairRequest(Deed.REPLACE_MEMBER, name, free[0]), purpose)
         else:
-            move = Repair.asking(cause, Request(Deed.REPLACE_MEMBER, name, awaits_host=True))
+            move = Repair.asking(cause, RepairRequest(Deed.REPLACE_MEMBER, name, awaits_host=True))
             move = replace(move, options=(NEW_HOST,))
             # After a rebuild, `--lost` must not shrink the cluster to its survivors.
             others = picture.names(lambda member: member.name != name or member.seat is Seat.VOTER)
             reached = [each for each in others if picture.member(each).host is HostState.UP]
             can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
             can_leave &= not self.new_hosts  # each lost member is to get one
-            remove = Repair.asking(cause, Request(Deed.REMOVE_MEMBER, name))
+            remove = Repair.asking(cause, RepairRequest(Deed.REMOVE_MEMBER, name))
             remove = replace(remove, options=(("--lost", name),))
             answers = (move, remove) if can_leave else (move,)
             yield Question(cause, Topic.LOST_HOST, self.question_for_new_host(name), answers)
@@ -223,7 +227,7 @@ class OwnMoves:
         only finishing it is offered. `is_after_start` says that a start has installed the
         certificates of the cluster file already.
         """
-        rescue = Request(Deed.RESCUE_WITH_NEW_CA)
+        rescue = RepairRequest(Deed.RESCUE_WITH_NEW_CA)
         answer = replace(Repair.asking(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
         if any(operation.kind is OperationKind.RESCUE for operation in self.operations):
             if self.inputs.observed.membership.quorum.holds or not self.would_stop_majority():
@@ -232,12 +236,12 @@ class OwnMoves:
             yield Question(cause, Topic.CONSENT, text, (answer,))
             return
         if self.inputs.wanted.abilities.follows_manager:  # this also restarts its control plane
-            yield Repair.asking(cause, Request(Deed.RESCUE))
+            yield Repair.asking(cause, RepairRequest(Deed.RESCUE))
         if not (self.inputs.wanted.issues_certificates or is_after_start):
             yield Repair.asking(cause, APPLY, "Install the new certificates")
         if self.inputs.observed.membership.quorum.holds:
-            yield Repair.asking(cause, Request(Deed.RENEW))
-        yield Repair.asking(cause, Request(Deed.RESCUE))
+            yield Repair.asking(cause, RepairRequest(Deed.RENEW))
+        yield Repair.asking(cause, RepairRequest(Deed.RESCUE))
         if any(no_authority_to_sign(self.inputs)):
             copy = ManualTask(cause, Remedy("If so, import it:", Command("state import FILE")))
             text = "Is there a copy of the state, with the key of a valid CA?"
@@ -277,7 +281,7 @@ class OwnMoves:
             yield Question(cause, Topic.DATA_LOSS, text, (put_back[picture.kept],))
             return
         for option, request in self.rebuild_requests(picture).items():
-            text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
+            text = f"Too few members have sound data for a quorum. {CONSENTS[option]}"
             loses = LOSSES[request.deed]
             writers = only_writer(self.inputs) if request.deed is Deed.RECOVER_QUORUM else None
             if writers:
@@ -293,26 +297,26 @@ class OwnMoves:
         """Return those of the lost members that a restore does not leave out by their record."""
         return tuple(x for x in lost if x not in self.gone or picture.member(x).seat is Seat.VOTER)
 
-    def rebuild_requests(self, picture: Picture) -> dict[Option, Request]:
+    def rebuild_requests(self, picture: Picture) -> dict[Option, RepairRequest]:
         """Return the requests that could rebuild the cluster, by the option that allows each.
 
         --rebuild allows `recover quorum`, or `recover data` if members are damaged and no history
         is chosen. It is left out during an interrupted rebuild. --accept-data-loss allows `restore
         latest`, unless a history is chosen.
         """
-        recover = Request(Deed.RECOVER_QUORUM, picture.kept)
+        recover = RepairRequest(Deed.RECOVER_QUORUM, picture.kept)
         if not picture.kept and damaged_members(picture, self.inputs):
-            recover = Request(Deed.RECOVER_DATA)
+            recover = RepairRequest(Deed.RECOVER_DATA)
         requests = {}
         if not picture.is_rebuilding:  # otherwise a recovery would only continue
             requests[REBUILD] = recover
         if not picture.kept:
-            requests[ACCEPT_LOSS] = Request(Deed.RESTORE_LATEST)
+            requests[ACCEPT_LOSS] = RepairRequest(Deed.RESTORE_LATEST)
         return requests
 
     def rebuild_from_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
         """Return the repair that rebuilds from a member whose pre-restore data was put back."""
-        request = Request(Deed.RECOVER_QUORUM, name, lost=lost)
+        request = RepairRequest(Deed.RECOVER_QUORUM, name, lost=lost)
         purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE}"
         repair = Repair.asking(cause, request, purpose, "Writes since then are lost.")
         return replace(repair, options=(("--member", name),), consent=Consent((name,)))
@@ -330,7 +334,7 @@ class OwnMoves:
         """
         restore = next(operation.restore for operation in self.operations if operation.restore)
         left_out = dict.fromkeys((*restore.lost, *lost))
-        request = Request(Deed(restore.verb), lost=tuple(left_out))
+        request = RepairRequest(Deed(restore.verb), lost=tuple(left_out))
         logs = restore.source.old_logs
         later = self.copies_with_later_writes(restore)
         if restore.verb not in RECOVERIES and restore.replaced is not None:
@@ -424,7 +428,7 @@ class OwnMoves:
 
 
 def question_about_restore(
-    cause: Finding, restore: Restore, finishing: Request, lost: tuple[str, ...]
+    cause: Finding, restore: Restore, finishing: RepairRequest, lost: tuple[str, ...]
 ) -> Question:
     """Ask whether an interrupted restore is wanted. The way back to the old data comes first.
 

@@ -18,7 +18,15 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.next_step import Deed, ManualTask, NextStep, Question, Repair, Request, Topic
+from etcdpilot.model.next_step import (
+    Deed,
+    ManualTask,
+    NextStep,
+    Question,
+    Repair,
+    RepairRequest,
+    Topic,
+)
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move, Picture
 from etcdpilot.model.reports.depth import Depth
@@ -237,7 +245,7 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
         if not platform.context.connection.can_reset_password:
             return known
         text = "Is the password of root lost? A new one locks out whoever uses the old one."
-        reset = Repair.asking(cause, Request(Deed.RESET_PASSWORD))
+        reset = Repair.asking(cause, RepairRequest(Deed.RESET_PASSWORD))
         reset = replace(reset, options=(("--reset-password",),))
         return Question(cause, Topic.STATE, text, (known, reset), denial.remedy)
     return None

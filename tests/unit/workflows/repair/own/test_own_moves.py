@@ -18,7 +18,7 @@ from etcdpilot.model.facts import (
     FindingFacts,
 )
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.next_step import Deed, ManualTask, Repair, Request
+from etcdpilot.model.next_step import Deed, ManualTask, Repair, RepairRequest
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import CopyKind
@@ -227,7 +227,7 @@ async def test_a_recovery_gets_only_the_consent_that_was_given(
 ):
     target = "etcdpilot.workflows.backup.recovery.recovery_change"
     monkeypatch.setattr(target, lambda _, recovery: nullcontext(recovery))
-    repair = Repair(fault(), Remedy(), shown_loss=shown, request=Request(Deed.RECOVER_QUORUM))
+    repair = Repair(fault(), Remedy(), shown_loss=shown, request=RepairRequest(Deed.RECOVER_QUORUM))
     recovery = await OwnMembers.change_for(Mock(), repair, unattended(options), AsyncExitStack())
     assert recovery.options == RestoreOptions("recover quorum", (), False, accepts, limit)
 
@@ -404,6 +404,6 @@ def test_yes_ends_no_maintenance(states, expected):
     },
 )
 async def test_a_move_for_a_member_does_not_run_a_whole_apply(cure, command, expected):
-    repair = Repair(fault(), Remedy(), move=Move(cure, (A,)), request=Request(Deed(command)))
+    repair = Repair(fault(), Remedy(), move=Move(cure, (A,)), request=RepairRequest(Deed(command)))
     async with own_platform_with(seen_as(), inputs()).open_change(repair) as change:
         assert change.command == ("repair" if expected else command)
