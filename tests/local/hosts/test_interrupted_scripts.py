@@ -137,7 +137,7 @@ def test_programs_are_replaced_although_a_power_cut_has_left_older_ones(
 def test_a_restore_that_loses_its_connection_leaves_no_part_of_the_snapshot(
     tmp_path: Path,
 ) -> None:
-    arguments = (f"{tmp_path}/data", "", "root", "", "", "db", "9", "mark")
+    arguments = (f"{tmp_path}/data", "", "root", "", "", "9", "mark")
     words = ["sh", "-c", NO_CHECK + own_data.OWN_PLACES + own_data.RECEIVE, "sh", *arguments]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as restoring:
         assert restoring.stdin is not None and restoring.stderr is not None

@@ -45,7 +45,7 @@ def test_a_restore_on_a_host_follows_no_link_that_the_user_of_etcd_has_made(tmp_
         words = ["sh", "-c", NO_CHECK + OWN_PLACES + script, "sh", *places, *arguments]
         return subprocess.run(words, input=sent, capture_output=True, text=True, check=False)
 
-    receive = partial(run, RECEIVE, "db", "4", "mark", sent="data")
+    receive = partial(run, RECEIVE, "4", "mark", sent="data")
     seal = partial(run, MAKE_READY, "4", "aside", "5", "mark", "4", "a.wal", "1", sent="markw")
     for script in (receive, seal):
         assert "not a directory that belongs to root" in script().stderr

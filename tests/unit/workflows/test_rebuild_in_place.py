@@ -1,5 +1,6 @@
 """The identity and the restarts of members whose data is rebuilt in place."""
 
+import shutil
 from functools import partial
 from io import BytesIO
 from unittest.mock import AsyncMock
@@ -10,7 +11,7 @@ from etcdpilot.console.repair.report import report_text
 from etcdpilot.hosts.data_directory.member_data import MemberData
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.errors import Busy, ClusterFailed
+from etcdpilot.model.errors import Busy, ClusterFailed, HostFailed
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
@@ -83,3 +84,16 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
     assert (await member.look()).written == WrittenCluster("c1", 7)
     assert (safe / "member.s/snap/db").read_text() == "old"
     assert [each.read_text() for each in data.glob("member_id")] == ["2\n"] * has_id
+
+
+async def test_an_upload_fails_if_a_script_empties_the_data_directory_meanwhile(tmp_path):
+    member = MemberData(LocalMachine().run, MemberLocation("a", {}, str(tmp_path), LogSource()))
+
+    def pieces():
+        yield b"first"
+        shutil.rmtree(tmp_path / "member.repair")
+        yield b"second"
+
+    with pytest.raises(HostFailed) as failure:
+        await member.append("db", pieces())
+    assert "not received completely" in failure.value.why

@@ -1,6 +1,6 @@
 """A rebuild of three members loses no write and leaves one cluster, wherever it is killed.
 
-The directories and the scripts are real. A database is a text, and a member is a name in a set.
+The directories and the scripts are real. A database has one text, and a member is a name in a set.
 """
 
 import asyncio
@@ -17,6 +17,10 @@ from etcdpilot.hosts.data_directory.member_data import BLOCKER, LOOK, MemberData
 from etcdpilot.hosts.scripts import file_stamps
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import Repair
@@ -38,6 +42,18 @@ from tests.unit.workflows.repair.runs import unattended
 
 URLS = {name: (f"http://{name}:2380",) for name in "bac"}  # b has the best data
 CHANGES = 27  # calls of a whole rebuild that count for a kill
+
+
+def text_in(database):
+    """Return all of an old database, or the value in a new one."""
+    with suppress(Corrupt), BoltFile.open(database) as file:
+        return file.table(b"text")[b"text"].decode()
+    return database.read_text()
+
+
+def founders_in(database):
+    with BoltFile.open(database) as file:
+        return sorted(read_tables(file).members, key=lambda each: each.id)
 
 
 class Killed(BaseException):
@@ -62,7 +78,7 @@ class Site:
 
     def startable(self):
         free = (x for x in "abc" if not (self.root / x / "member/wal" / BLOCKER).exists())
-        return {name: self.database(name).read_text() for name in free}
+        return {name: text_in(self.database(name)) for name in free}
 
     def write(self, text, names="abc"):
         for name in names:
@@ -111,9 +127,10 @@ class Site:
             self.note(doing)
         return said
 
-    def write_database(self, snapshot, database, founders, revision):
-        self.founders = founders
-        database.write_text(f"new at {revision}: {snapshot.read_text()}")
+    def write_database(self, snapshot, database, revision, **options):
+        text = f"new at {revision}: {snapshot.read_text()}".encode()
+        buckets = {b"key": [(record_name(revision, 0), b"")], b"text": [(b"text", text)]}
+        write_snapshot(database, buckets, **options)
 
     async def choose(self):
         self.calls.append("read b")
@@ -164,7 +181,7 @@ class Site:
 def site(tmp_path, monkeypatch):
     site = Site(tmp_path)
     monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1)
-    monkeypatch.setattr(files, "write_database", site.write_database)
+    monkeypatch.setattr(files, "write_raised_snapshot", site.write_database)
     monkeypatch.setattr(Chooser, "choose", lambda _: site.choose())
     return site
 
@@ -186,14 +203,15 @@ async def test_each_member_founds_the_new_cluster_and_keeps_its_old_data(site):
     ]
     assert site.called("stop").startswith("cab")
     assert len(site.calls) == 1 + CHANGES
-    assert {x.name: x.peer_urls for x in site.founders if not x.is_learner} == URLS
-    written = WrittenCluster(as_hex(cluster_id(each.id for each in site.founders)), 7)
+    founders = founders_in(site.database("a"))
+    assert {x.name: x.peer_urls for x in founders if not x.is_learner} == URLS
+    written = WrittenCluster(as_hex(cluster_id(each.id for each in founders)), 7)
     assert report.unverified == dict.fromkeys("abc", written)
-    for founder in site.founders:
+    for founder in founders:
         data = site.root / founder.name
         assert [each.read_text() for each in data.glob("member.aside-*/snap/db")] == ["old"]
         raft = {each.name: each.read_bytes() for each in data.glob("member/*/*.*")}
-        assert raft == raft_files(founder, site.founders)
+        assert raft == raft_files(founder, founders)
 
 
 async def test_three_members_take_no_more_round_trips_than_the_steps_need(site):
@@ -220,7 +238,7 @@ async def test_every_attempt_has_new_member_ids(site):
     ids = set()
     for _ in range(2):
         await site.kill_repair(1, "blocking")
-        for founder in site.founders:
+        for founder in founders_in(site.root / "a/member.repair/db"):
             assert (site.root / founder.name / "member.repair/id").read_text() == as_hex(founder.id)
             ids.add(founder.id)
     assert len(ids) == 6

@@ -24,7 +24,7 @@ async def answer(host, doing, script, arguments, stdin):
         return script(host, machine, path, b"".join(stdin), *arguments) or b""
 
 
-def receive(_host, machine, path, stdin, _name, _size, mark):
+def receive(_host, machine, path, stdin, _size, mark):
     if machine.prepared.get(path, ("",))[0] == mark:
         return b"ready\n"
     machine.prepared[path] = "", stdin  # without a mark, it is not complete

@@ -8,7 +8,7 @@ can it open it.
 import os
 import posixpath
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from functools import partial
 from io import BytesIO
@@ -26,7 +26,6 @@ from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
 from etcdpilot.hosts.scripts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.libs.snapshot import patches
-from etcdpilot.libs.snapshot.patches import PatchedFile
 from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
 from etcdpilot.model.state.staged_data import NewMemberData, SwapState
@@ -81,13 +80,13 @@ stamps "$snap"/* "$wal"/*.wal
 """
 )
 CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
-# $1 the name of a file, $2 the size of its next piece.
+# $1 the name of a file, $2 the size of its next piece, $3 its size with that. A start script may
+# have emptied the directory since the piece before.
 APPEND = r"""
 make_data && mkdir -p -- "$new" && enter || exit 1
-: >>"$1"
-size=$(($(wc -c <"$1") + $2))
+[ "$2" != "$3" ] || rm -f -- "$1"
 head -c "$2" >>"$1"
-[ "$(wc -c <"$1")" -eq "$size" ] || { echo "$1 was not received completely" >&2; exit 1; }
+[ "$(wc -c <"$1")" -eq "$3" ] || { echo "$1 was not received completely" >&2; exit 1; }
 """
 # $1 the directory with the database of a kept copy, $2 that with its WAL.
 COPY_KEPT = r"""
@@ -103,7 +102,7 @@ head -c "$2" >bundle
 [ "$(wc -c <bundle)" -eq "$2" ]
 shift 2
 while [ $# != 0 ]; do
-    dd if=bundle of="$1" bs=1 skip=$at count="$2"
+    said=$(dd if=bundle of="$1" bs=1 skip=$at count="$2" 2>&1) || { echo "$said" >&2; exit 1; }
     at=$((at + $2))
     shift 2
 done
@@ -286,17 +285,12 @@ class MemberData(Struct, frozen=True):
     async def stage(self, new: NewMemberData) -> None:
         from etcdpilot.hosts.data_directory.new_files import new_files
 
-        if (await self.look()).mark == new.mark:
-            return
         await self.clear()
         async with new_files(new) as files:
-            await self.upload(files.database)
+            # The shell of a pod or a container takes no stream.
+            batches = batched(files.database.pieces(), PIECE // patches.PIECE, strict=False)
+            await self.append("db", map(b"".join, batches))
         await self.seal(files.small, new.stamp)
-
-    async def upload(self, database: PatchedFile) -> None:
-        """Send it in pieces, because the shell of a pod or a container takes no stream."""
-        for pieces in batched(database.pieces(), PIECE // patches.PIECE, strict=False):
-            await self.append("db", BytesIO(b"".join(pieces)))
 
     async def block(self) -> None:
         await self.run("blocking", BLOCK_STARTS)
@@ -315,23 +309,17 @@ class MemberData(Struct, frozen=True):
         cluster = f"{written.cluster_id} {written.revision}"
         await self.seal({"id": b"%x" % member_id, "written": cluster.encode()}, stamp)
 
-    async def stage_files(
-        self, database: Path, small_files: Mapping[str, bytes], stamp: str
-    ) -> None:
-        """Put the files of a rebuild beside the data."""
-        with database.open("rb") as file:
-            await self.append("db", file)
-        await self.seal(small_files, stamp)
-
     async def seal(self, small_files: Mapping[str, bytes], stamp: str) -> None:
         """Add the small files to those that wait beside the data, and mark all as complete."""
         sizes, bundle = bundled(small_files)
         await self.run("writing to", SEAL, stamp, *sizes, stdin=bundle)
 
     async def send(self, name: str, content: BinaryIO) -> None:
-        await self.append(name, content)
+        await self.append(name, iter(partial(content.read, PIECE), b""))
         await self.run("writing to", 'sync -f -- "$new"')
 
-    async def append(self, name: str, content: BinaryIO) -> None:
-        while piece := content.read(PIECE):
-            await self.run("writing to", APPEND, name, str(len(piece)), stdin=piece)
+    async def append(self, name: str, pieces: Iterable[bytes]) -> None:
+        size = 0
+        for piece in pieces:
+            size += len(piece)
+            await self.run("writing to", APPEND, name, str(len(piece)), str(size), stdin=piece)

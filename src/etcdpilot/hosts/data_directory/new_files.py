@@ -42,7 +42,7 @@ async def new_files(new: NewMemberData) -> AsyncIterator[NewFiles]:
     """Yield the files. Raise Refused if the snapshot turns out to have changed."""
     try:
         if new.release is None or new.release.line <= NEWEST_KNOWN.line:
-            yield await asyncio.to_thread(own_files, new)
+            yield own_files(new)
         else:
             with scratch_folder() as folder:
                 yield await files_of_etcdutl(new, new.release, folder / "data")
@@ -87,7 +87,7 @@ async def files_of_etcdutl(new: NewMemberData, release: Version, data: Path) -> 
 
 def etcdutl_of(release: Version, programs: Source) -> Path:
     """Find it where the cluster's programs come from. If they are for other machines, on $PATH."""
-    directories = [each.directory for each in on_path() if each.version == release]
+    directories = [each.directory for each in on_path() if each.version.line == release.line]
     with suppress(SpecError):
         directories.insert(0, provide_now(programs, release, HERE))
     for directory in directories:

@@ -46,11 +46,11 @@ discard() ( # the mark goes first, so that a part is never taken for the whole
 """
 )
 
-# $1 and $2 as for APPEND, $3 the mark. Prints a word if that data is ready already. After a lost
+# $1 the size of the database, $2 the mark. Prints a word if that data is ready. After a lost
 # connection, the next run may begin before this one has ended, so the trap takes no other's file.
 RECEIVE = (
     rf"""
-! is_ready "$3" || {{ echo ready; exit 0; }}
+! is_ready "$2" || {{ echo ready; exit 0; }}
 discard
 make_data
 mkdir -p -- "$new"
@@ -58,11 +58,12 @@ enter
 trap 'rm -f db; rmdir -- "$new" 2>/dev/null || :' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 free=$(df -Pk . | {{ read -r _ && read -r _ _ _ free _ && echo "$free"; }})
-needed=$((($2 + {NEW_WAL}) >> 10)) # the disk may have filled since the plan
+needed=$((($1 + {NEW_WAL}) >> 10)) # the disk may have filled since the plan
 if [ "$free" -lt "$needed" ]; then
     echo "there is not enough space next to $data: $((needed >> 10)) MiB are needed, $((free >> 10)) MiB are free" >&2
     exit 1
 fi
+set -- db "$1" "$1"
 """
     + APPEND
     + "trap - EXIT\n"
@@ -131,7 +132,7 @@ class OwnData(Struct, frozen=True):
             pieces, size = files.database.pieces(), files.database.size
             if size > REPORT_EVERY:
                 pieces = reported(pieces, DownloadProgress(f"snapshot to {new.name}", 0, size))
-            if await self.run(doing, RECEIVE, "db", str(size), new.mark, stdin=pieces):
+            if await self.run(doing, RECEIVE, str(size), new.mark, stdin=pieces):
                 return
         sizes, bundle = bundled(files.small)
         await self.run(doing, MAKE_READY, str(size), new.stamp, *sizes, stdin=(bundle,))

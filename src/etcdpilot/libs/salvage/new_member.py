@@ -29,29 +29,14 @@ TERM = 1
 CONF_CHANGE = 1
 
 
-def write_database(
-    snapshot: Path, out: Path, members: Sequence[StoredMember], revision: int
-) -> None:
-    write_raised_snapshot(snapshot, out, members, revision, with_checksum=False)
-
-
 def write_raised_snapshot(
-    snapshot: Path,
-    out: Path,
-    members: Sequence[StoredMember],
-    revision: int,
-    *,
-    with_checksum: bool = True,
+    snapshot: Path, out: Path, revision: int, *, with_checksum: bool = True
 ) -> None:
-    """Write a snapshot that begins at `revision`, without earlier revisions and without alarms."""
+    """Write a snapshot that begins at `revision`, without earlier revisions, members and alarms."""
     with BoltFile.open(snapshot) as old:
         tables = {x.name: dict(old.items(x)) for x in old.buckets() if x.name != KEYS}
-        tables |= {
-            MEMBERS: {b"%x" % x.id: member_json(x) for x in members},
-            REMOVED: {},
-            ALARMS: {},
-        }
-        set_progress(tables, SalvagedState(index=len(members), term=TERM, scheduled=revision - 1))
+        tables |= {MEMBERS: {}, REMOVED: {}, ALARMS: {}}
+        set_progress(tables, SalvagedState(index=0, term=TERM, scheduled=revision - 1))
         live = set(live_names(old).values())
         kept = ((name, value) for name, value in records(old) if name in live)
         buckets = {name: sorted(table.items()) for name, table in tables.items()}

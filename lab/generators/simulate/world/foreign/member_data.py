@@ -64,10 +64,12 @@ class DataDirectory:
     def remove_staged(self):
         self.machine.staged.pop(self.path, None)
 
-    def append(self, name, _size):
+    def append(self, name, size, total):
         self.machine.data.setdefault(self.path, None)
         staged = self.machine.staged.setdefault(self.path, {})
-        staged[name] = staged.get(name, b"") + self.stdin
+        staged[name] = (staged.get(name, b"") if size != total else b"") + self.stdin
+        if len(staged[name]) != int(total):
+            raise self.host.failed(f"{name} was not received completely")
 
     def seal(self, stamp, _size, *names_and_sizes):
         self.enter().update(unbundled(self.stdin, names_and_sizes), stamp=stamp.encode())

@@ -185,7 +185,7 @@ class EmbeddedMembers(ForeignMembers):
         if isinstance(manager, K3s):  # its restore keeps the alarms and the revision
             file = new.database
             with writing(file):
-                write_raised_snapshot(new.snapshot, file, (), new.revision)
+                write_raised_snapshot(new.snapshot, file, new.revision)
             if is_full(file.stat().st_size, quota_in(member.options)):  # with all its history
                 option = f"`{QUOTA_OPTION}={roomy_quota(file.stat().st_size) * MIB}`"
         # A restore renames the data directory first, so the file lies beside it.

@@ -5,6 +5,7 @@ from copy import replace
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.applying.data_steps import stage_all
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.member_data import (
@@ -12,17 +13,17 @@ from etcdpilot.hosts.data_directory.member_data import (
     new_stamp,
 )
 from etcdpilot.hosts.scripts.file_stamps import are_same
-from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.libs.salvage.new_member import raft_files, write_database
-from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
-from etcdpilot.model.state.staged_data import SwapState
+from etcdpilot.model.state.restore_record import RestoreSource, identity_of
+from etcdpilot.model.state.staged_data import NewMemberData, SwapState
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack
@@ -43,6 +44,13 @@ class NewCluster:
     left_out: tuple[tuple[str, str], ...] = ()  # their names and client URLs, for the same reason
     kept: FilesToPutBack | None = None  # instead, its only member gets these files back
     digest: str = ""  # the SHA-256 of the snapshot
+    line: tuple[int, int] | None = None  # the minor release that the members have run
+
+    def write_database(self) -> None:
+        """Write `database`: the keys of the snapshot at the new revision, without history."""
+        self.database.unlink(missing_ok=True)
+        with writing(self.database):
+            write_raised_snapshot(self.snapshot, self.database, self.revision, with_checksum=False)
 
     def stands_for(self, later: NewCluster) -> bool:
         """Tell whether this cluster is as good as one that was chosen from a later reading.
@@ -72,9 +80,12 @@ async def clear(members: Members, states: States) -> None:
 
     If only those members kept theirs, the next run would finish it without the others.
     """
-    begun = [name for name, state in states.items() if state.has_begun]
-    await gather_all(*(members[name].clear() for name in begun))
-    await gather_all(*(members[name].clear() for name in states if name not in begun))
+    await clear_begun(members, states)
+    await gather_all(*(members[name].clear() for name in states if not states[name].has_begun))
+
+
+async def clear_begun(members: Members, states: States) -> None:
+    await gather_all(*(members[name].clear() for name in states if states[name].has_begun))
 
 
 @dataclass(frozen=True)
@@ -91,8 +102,7 @@ class Disks:
             await self.require_room(new.snapshot)
         except Refused:
             try:
-                with writing(new.database):
-                    write_database(new.snapshot, new.database, (), new.revision)
+                new.write_database()
                 await self.require_room(new.database)
             finally:
                 new.database.unlink(missing_ok=True)
@@ -142,25 +152,16 @@ async def stage(new: NewCluster, token: str, disks: Disks, states: States) -> st
     """
     if new.kept is not None:
         return await stage_kept(new.kept, disks, states)
-    stamp = new_stamp()
-    founders = [
-        StoredMember(member_id(urls, token), name, urls, (), False)
-        for name, urls in new.peer_urls.items()
-    ]
-    new_id = as_hex(cluster_id(member.id for member in founders))
-    record = RebuildRecord(new_id, new.former_ids, dict(new.left_out), new.revision)
-    shared = {"written": f"{new_id} {new.revision}".encode(), "record": record.content}
-    with writing(new.database):
-        write_database(new.snapshot, new.database, founders, new.revision)
-    await clear(disks.members, states)
-    await disks.require_room(
-        new.database
-    )  # the data, or the disks, may have changed since the plan
-    uploads = []
-    for founder in founders:
-        files = raft_files(founder, founders) | {"id": b"%x" % founder.id, **shared}
-        uploads.append(disks.members[founder.name].stage_files(new.database, files, stamp))
-    await gather_all(*uploads)
+    stamp, (cluster_id, _) = new_stamp(), identity_of(new.peer_urls, token)
+    record = RebuildRecord(cluster_id, new.former_ids, dict(new.left_out), new.revision).content
+    new.write_database()
+    path, size = str(new.database), new.database.stat().st_size
+    source = RestoreSource(path, path, size, "", new.revision, None, has_checksum=False)
+    await clear_begun(disks.members, states)
+    await disks.require_room(new.database)  # it, or the disks, may have changed since the plan
+    release = Version(*new.line, 0) if new.line else None
+    data = NewMemberData("", new.peer_urls, token, source, 0, stamp, stamp, record, release)
+    await stage_all(disks.members, {name: replace(data, name=name) for name in disks.members})
     new.database.unlink()
     return stamp
 

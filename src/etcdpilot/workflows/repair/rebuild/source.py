@@ -64,6 +64,7 @@ from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.new_cluster import (
     AGAIN,
     first_revision,
+    known_release,
     mates_in,
     new_data,
     new_members,
@@ -138,6 +139,7 @@ class Chooser:
         revision = first_revision(survivors, source, has_loss=bool(self.decision.lost))
         new = NewCluster(Path(source.path), self.work / "db", revision, peer_urls)
         new = replace(new, kept=self.kept, digest=source.sha256)
+        new = replace(new, line=known_release(site, survivors))
         new = with_former_members(new, site, survivors, left_out, stored)
         self.require_restorable(source, new)
 

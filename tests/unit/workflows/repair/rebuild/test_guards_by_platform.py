@@ -231,7 +231,8 @@ async def start_after_stop(broken):
 async def interruption_and_old_cluster(broken):
     """A member that the rebuild has not read is back, so the blocked one keeps its old data."""
     before, data = broken.files(), broken.data()["old"]
-    await data.stage_files(broken.database(), {}, "aside-1")
+    await data.append("db", [broken.database().read_bytes()])
+    await data.seal({}, "aside-1")
     await data.block()
     await broken.rebuild()
     assert "called off" in broken.told
