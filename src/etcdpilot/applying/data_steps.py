@@ -12,8 +12,8 @@ from etcdpilot.applying.restored_auth import write_with_auth
 from etcdpilot.drivers.data_place import DataPlace
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
-from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.model.steps.restore_steps import ActivateRestoredData, PrepareData
 from etcdpilot.state.restores import recovery_folder
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.staged_data import NewMemberData, SwapState
+    from etcdpilot.model.staged_data import NewMemberData, SwapState
 
 
 class DataPlace(Protocol):

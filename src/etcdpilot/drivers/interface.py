@@ -26,7 +26,7 @@ from etcdpilot.model.state.observation import HostObservation
 if TYPE_CHECKING:
     from etcdpilot.hosts.scripts.failed_start_scripts import RunScript
     from etcdpilot.hosts.setup.stand_in import StandIn
-    from etcdpilot.model.state.staged_data import SwapState
+    from etcdpilot.model.staged_data import SwapState
 
 
 class Driver(DataPlace, ABC):
@@ -154,7 +154,7 @@ class Driver(DataPlace, ABC):
         return ""
 
     async def look(self) -> SwapState:
-        from etcdpilot.model.state.staged_data import SwapState  # `status` does not need it
+        from etcdpilot.model.staged_data import SwapState  # `status` does not need it
 
         return SwapState(mark=(await self.inspect()).data.prepared)
 

@@ -42,12 +42,12 @@ from etcdpilot.model.spec.pods import (
     object_name,
     secret_name,
 )
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
-from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.rendering import pods
 from etcdpilot.rendering.options import InitialCluster, member_options
 

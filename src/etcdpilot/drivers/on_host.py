@@ -28,7 +28,7 @@ from etcdpilot.rendering.schedule import timer_unit
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.data_directory.own_data import OwnData
-    from etcdpilot.model.state.staged_data import NewMemberData
+    from etcdpilot.model.staged_data import NewMemberData
 
 # In an env file, a unit or a script: ETCD_INITIAL_CLUSTER_TOKEN="…", --initial-cluster-token=…
 TOKEN = re.compile(r"initial[-_]cluster[-_]token[= ]+[\"']?([^\"'\s\\]+)", re.IGNORECASE)

@@ -41,7 +41,7 @@ from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.state.staged_data import NewMemberData
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.rendering import helper_pods
 from etcdpilot.rendering.pods import pods_of
 

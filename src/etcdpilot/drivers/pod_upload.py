@@ -22,8 +22,8 @@ from etcdpilot.libs.varint import varint
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import metering
 from etcdpilot.model.spec.pods import BINARIES, PEER_PORT
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.restore_record import can_bump
-from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.rendering.helper_pods import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
 
 RECEIVED = f"{SCRATCH}/etcd/member/snap/{1:016x}.snap.db"

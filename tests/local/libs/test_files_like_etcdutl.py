@@ -16,9 +16,9 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.restore_record import RestoreSource, can_bump
-from etcdpilot.model.state.staged_data import NewMemberData
 from lab.support.local.raw_etcd import found_binaries
 from lab.support.local.snapshot_lab import one_member
 

@@ -35,6 +35,7 @@ from etcdpilot.model.reports.survivors import (
     may_be_base,
 )
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import (
@@ -44,7 +45,6 @@ from etcdpilot.model.state.restore_record import (
     can_bump,
 )
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.model.state.staged_data import NewMemberData
 from etcdpilot.model.steps.restore_steps import (
     KeepDeletedFiles,
     PrepareData,

@@ -27,8 +27,8 @@ from etcdpilot.hosts.scripts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.scripts.script_output import answers
 from etcdpilot.libs.snapshot import patches
 from etcdpilot.model.reports.starts import ListedFile, MemberLocation
+from etcdpilot.model.staged_data import NewMemberData, SwapState
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
-from etcdpilot.model.state.staged_data import NewMemberData, SwapState
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
 PATIENCE = 600.0

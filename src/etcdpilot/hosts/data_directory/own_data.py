@@ -16,7 +16,7 @@ from etcdpilot.hosts.scripts.labels import LABEL
 from etcdpilot.hosts.scripts.write import BESIDE, MAKE_USER
 from etcdpilot.model.reports.disk_room import NEW_WAL, SEGMENT
 from etcdpilot.model.reports.progress import REPORT_EVERY, DownloadProgress, reported
-from etcdpilot.model.state.staged_data import NewMemberData
+from etcdpilot.model.staged_data import NewMemberData
 
 # On a host, root runs the scripts, and trusts no directory in which etcd's user can create links.
 # A local member has no user of its own, and its machine may lack GNU's tools.

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.state.staged_data import SwapState
+from etcdpilot.model.staged_data import SwapState
 from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import BlockStarts, CancelRestore
 from etcdpilot.model.steps.steps import StopMembers

@@ -12,8 +12,8 @@ from etcdpilot.hosts.foreign.this_machine import LocalMachine
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.model.state.staged_data import NewMemberData
 
 # As on macOS, where local members run too.
 WITHOUT_GNU = r"""

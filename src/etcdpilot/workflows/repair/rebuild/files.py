@@ -20,10 +20,10 @@ from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
+from etcdpilot.model.staged_data import NewMemberData, SwapState
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
-from etcdpilot.model.state.staged_data import NewMemberData, SwapState
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack

@@ -13,8 +13,8 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Data, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.staged_data import SwapState
 from etcdpilot.model.state.installed import HostInspection
-from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair.foreign import foreign_members, volume_members
 from etcdpilot.workflows.repair.foreign.containers import ContainerMembers, volumes_of

@@ -14,8 +14,8 @@ from etcdpilot.model.reports.histories import strangers_among
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
+from etcdpilot.model.staged_data import SwapState
 from etcdpilot.model.state.rebuild_record import RebuildRecord
-from etcdpilot.model.state.staged_data import SwapState
 from etcdpilot.workflows.doctor import earlier_repairs
 from etcdpilot.workflows.repair.foreign.foreign_certificates import MemberLeaf, Renewal
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
