@@ -5,30 +5,28 @@ those we know may need other files, so its own etcdutl writes them.
 """
 
 import asyncio
+import subprocess
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.hosts.data_directory.data_download import KEPT
-from etcdpilot.hosts.foreign.this_machine import LocalMachine
-from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.libs.salvage.new_member import founders_of, member_database, raft_files
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.patches import PatchedFile
+from etcdpilot.model.addresses import THIS_MACHINE
 from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.releases import NEWEST_KNOWN
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Source
 from etcdpilot.model.staged_data import NewMemberData
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.local_binaries import HERE, on_path
-
-# The arguments are its command line. Variables such as ETCDCTL_ENDPOINTS would act as options.
-RUN_TOOL = 'exec env -i PATH="$PATH" "$@"'
 
 
 @dataclass(frozen=True)
@@ -70,7 +68,7 @@ async def files_of_etcdutl(new: NewMemberData, release: Version, data: Path) -> 
     """Let the etcdutl of this release write a data directory here, and return its files."""
     tool = await asyncio.to_thread(etcdutl_of, release, new.programs)
     words = (str(tool), "snapshot", "restore", new.source.path, f"--data-dir={data}", *new.flags)
-    await LocalMachine().run("restoring the snapshot", RUN_TOOL, *words, seconds=COPY_SECONDS)
+    await asyncio.to_thread(run_tool, words)
     small, database = {}, data / "member/snap/db"
     for path in data.rglob("*"):
         if path.is_dir() or path == database or path.suffix == ".tmp":
@@ -83,6 +81,14 @@ async def files_of_etcdutl(new: NewMemberData, release: Version, data: Path) -> 
         small[path.name] = content.rstrip(b"\0") if path.suffix == ".wal" else content
     whole = PatchedFile(database, database.stat().st_size)
     return NewFiles(whole, small | notes(new, revisions_of(new)[1]))
+
+
+def run_tool(words: tuple[str, ...]) -> None:
+    environment = child_environment(*ETCD_PREFIXES)
+    done = subprocess.run(words, input=b"", capture_output=True, env=environment, check=False)
+    if done.returncode:
+        why = "\n".join(done.stderr.decode(errors="replace").splitlines()[-3:])
+        raise HostFailed(THIS_MACHINE, f"{words[0]} could not restore the snapshot.", why=why)
 
 
 def etcdutl_of(release: Version, programs: Source) -> Path:
