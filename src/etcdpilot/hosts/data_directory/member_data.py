@@ -57,6 +57,7 @@ make_data() { # it may be a link whose target is gone, or the directory in which
     [ -z "$user" ] || { give "$real" && chmod 700 -- "$real"; }
     [ -n "$engine" ] || restorecon -- "$real" >/dev/null 2>&1 || :
 }
+size_of() { stat -c %s -- "$1"; }
 is_done() { [ -e moved ] && [ ! -e "$blocker" ] && [ ! -e blocked ]; }
 block() {
     for each in "$data/member" "$snap" "$wal"; do
@@ -86,7 +87,7 @@ APPEND = r"""
 make_data && mkdir -p -- "$new" && enter || exit 1
 [ "$2" != "$3" ] || rm -f -- "$1"
 head -c "$2" >>"$1"
-[ "$(wc -c <"$1")" -eq "$3" ] || { echo "$1 was not received completely" >&2; exit 1; }
+[ "$(size_of "$1")" -eq "$3" ] || { echo "$1 was not received completely" >&2; exit 1; }
 """
 # $1 the directory with the database of a kept copy, $2 that with its WAL.
 COPY_KEPT = r"""
@@ -99,7 +100,7 @@ SEAL = r"""
 enter
 stamp=$1 at=0
 head -c "$2" >bundle
-[ "$(wc -c <bundle)" -eq "$2" ]
+[ "$(size_of bundle)" -eq "$2" ]
 shift 2
 while [ $# != 0 ]; do
     said=$(dd if=bundle of="$1" bs=1 skip=$at count="$2" 2>&1) || { echo "$said" >&2; exit 1; }

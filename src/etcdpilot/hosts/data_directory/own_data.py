@@ -33,6 +33,7 @@ else
     make_data() { :; }
     stays() { [ -L "$1" ] && [ -d "$1" ]; }
     require_lock() { :; }
+    size_of() { wc -c <"$1"; }
     mv() { [ "$1" != -T ] || shift; command mv "$@"; }
 fi
 new=$(beside "$data")
@@ -77,7 +78,7 @@ shift
 """
     + SEAL
     + rf"""
-[ "$(wc -c <db)" -eq "$size" ] || {{ echo "the database was not received completely" >&2; exit 1; }}
+[ "$(size_of db)" -eq "$size" ] || {{ echo "the database was not received completely" >&2; exit 1; }}
 for each in *.wal; do # as etcd allocates it
     fallocate -l {SEGMENT} "./$each" 2>/dev/null || dd if=/dev/null of="$each" bs=1 seek={SEGMENT}
 done
