@@ -1,4 +1,4 @@
-"""Each guard of a rebuild holds on each platform, or the table says why it does not apply there."""
+"""Each guard of a replacement of data holds on each platform, or the table says why not."""
 
 import os
 import shutil
@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.kube.interface import LEASE
@@ -21,15 +22,18 @@ from etcdpilot.model.errors import (
     Refused,
     StalePlanError,
 )
+from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.workflows.backup import member_salvage
+from etcdpilot.workflows.change.room import managed_room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.rebuild import clients, site
 from tests.unit.data_copies import data_copy
+from tests.simulation import own_guards
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
     CONTAINERS,
@@ -323,6 +327,28 @@ TABLE = {
     ),
     way_back: (PLATFORMS, {}),
 }
+
+OWN_HOSTS, OWN_PODS = OWN = ("own hosts", "own pods")
+# Our own members try each row in the simulation, with the function of `own_guards.py` that has its
+# name. These cells differ: they name another such function, a test elsewhere, or a reason.
+V2_ON_REAL_MEMBERS = "tests/local/backup/test_v2_keys.py::test_after_a_restore_the_printed_commands_bring_the_v2_keys_back"
+OWN_CELLS = {
+    consent_of_directory: dict.fromkeys(OWN, "See the row above."),
+    peer_urls: dict.fromkeys(OWN, "The cluster file is checked when it is read."),
+    quota_for_a_backup: dict.fromkeys(OWN, own_guards.quota),
+    quota_before_the_users_start: dict.fromkeys(OWN, "The restore sets the quota itself."),
+    room: {
+        OWN_HOSTS: "tests/hosts/test_restore.py::test_a_disk_that_is_full_on_one_host_is_told_before_anything_stops",
+        OWN_PODS: "tests/unit/workflows/repair/rebuild/test_guards_by_platform.py::test_data_that_does_not_fit_on_a_new_volume_is_refused",
+    },
+    v2_keys: dict.fromkeys(OWN, V2_ON_REAL_MEMBERS),  # the export needs only etcd's API
+    lock_of_another: {OWN_PODS: "Pods share no host. See the Lease below."},
+    lost_lock: {OWN_PODS: "Pods share no host. See the Lease below."},
+    lease_of_another: {OWN_HOSTS: NO_LEASE[SERVICES], OWN_PODS: own_guards.lock_of_another},
+    lost_lease: {OWN_HOSTS: NO_LEASE[SERVICES], OWN_PODS: own_guards.lost_lock},
+    data_in_use: dict.fromkeys(OWN, "We write the data path, and a restore takes no edit of it."),
+    mates_of_a_kept_copy: dict.fromkeys(OWN, "The cluster file names all members."),
+}
 CELLS = [(guard, platform) for guard, (tried, _) in TABLE.items() for platform in tried]
 
 
@@ -331,8 +357,30 @@ async def test_the_guard_holds(guard, platform, tmp_path, monkeypatch):
     await guard(BrokenSite(platform, tmp_path, monkeypatch))
 
 
+async def test_data_that_does_not_fit_on_a_new_volume_is_refused(tmp_path):
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "name: prod\nmembers: 3\netcd: {version: 3.6.18}\nhosts: {kubernetes: {namespace: etcd}}"
+    )
+    context = Mock(wanted=select_cluster(str(file), None).wanted)
+    small, large = (RoomDemand("etcd-0", Filling.UNPACK, size) for size in (1 << 20, 1 << 40))
+    assert await managed_room_refusals([small], context) == ()
+    (refusal,) = await managed_room_refusals([large], context)
+    assert "does not fit on a new volume" in refusal.what
+
+
 def test_no_cell_is_empty():
     for guard, (tried, reasons) in TABLE.items():
         assert sorted((*tried, *reasons)) == sorted(PLATFORMS), guard.__name__
         assert all(reasons.values())
     assert len(PLATFORMS) == sum(isinstance(each, site.Rules) for each in vars(site).values())
+
+
+@pytest.mark.parametrize("platform", OWN)
+def test_no_cell_of_our_own_members_is_empty(platform):
+    simulated = {each.__name__: each for each in own_guards.GUARDS}
+    for guard in TABLE:
+        cell = OWN_CELLS.get(guard, {}).get(platform) or simulated.get(guard.__name__)
+        assert cell in own_guards.GUARDS or isinstance(cell, str), guard.__name__
+        file, _, test = str(cell).partition("::")
+        assert not test or f"def {test}(" in (Path(__file__).parents[5] / file).read_text()
