@@ -44,8 +44,8 @@ NEED_FILE = (
 @click.argument(
     "snapshot_name", metavar="[FILE|NAME|latest]", required=False, shell_complete=complete_backups
 )
-@at_option("Restore the cluster as it was at")
-@revision_option("Restore the cluster as it was at")
+@at_option("Restore the data at")
+@revision_option("Restore the data at")
 @IGNORE_HASH
 @click.option(
     "--into",
@@ -62,7 +62,7 @@ NEED_FILE = (
     "--rehearse",
     help="Rehearse the loss of the site on spare hosts. That cluster never writes to the backup stores.",
 )
-@flag("--cancel", help="Cancel an interrupted restore or recovery, and start the old members.")
+@flag("--cancel", help="Cancel an interrupted restore or recovery. The old members start again.")
 @LOST
 @flag("--without-checksum", help="Accept a copied member/snap/db: it has no checksum.")
 @flag("--of-another-cluster", "of_another", help="Accept a snapshot of another cluster.")
@@ -118,7 +118,7 @@ def restore(
 
     moment = one_moment(at, revision, snapshot_name)
     if call.external.hosts.hosts or call.external.pods.pods:
-        from etcdpilot.console.repair.restore_terminal import RestoreTerminal
+        from etcdpilot.console.restore_terminal import RestoreTerminal
 
         refuse_options_for_file()
         source = snapshot_name or ("the recorded moment" if moment else None)

@@ -53,11 +53,12 @@ MISSING_KEYS = (
 @WITHOUT_AUTH
 @click.option("--data-dir", type=FOLDER, help="Go back in a stopped member's data directory.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@flag("--drop-leases", help="Also write keys whose lease has ended. They never expire.")
+@flag("--include-leased", help="Also change leased keys, such as held locks.")
 @flag(
-    "--drop-leases", help="With --only-missing: also keys whose lease has ended. They never expire."
+    "--accept-data-loss",
+    help="With --only-missing: write even if the replaced keys cannot be saved. That loses writes at the next compaction.",
 )
-@flag("--include-leased", help="With --only-missing: also keys that have a lease.")
-@flag("--accept-data-loss", help="With --only-missing: go on if the way back cannot be saved.")
 @decrypt_with
 @without_signature
 @MEANT
@@ -142,7 +143,7 @@ def restore_copy(call: invocation.Invocation, copy: str, history: History) -> No
         consent = ["--yes-i-mean", history.cluster] if call.yes and not given["meant"] else []
         run_in_place(["restore", copy, *consent], without=LOGIN)
         return
-    from etcdpilot.console.repair.restore_terminal import RestoreTerminal
+    from etcdpilot.console.restore_terminal import RestoreTerminal
 
     terminal = RestoreTerminal(
         call,

@@ -85,6 +85,8 @@ def selection_problem(command: Command, selection: Selection) -> str:
     accepted = {name for each in target.params for name in each.opts}
     if command.verb == "recover data" and "--out" not in own:
         accepted.remove("--endpoints")  # it takes them only to fetch a kept copy
+    if command.verb == "restore":
+        accepted.remove("--endpoints")  # it takes them only beside --host
     if "--endpoints" not in accepted:
         accepted &= {"--file", "--state"}  # --cert of `pki bundle` means something else
     if "--file" not in accepted or own.keys() & {"--file", "--endpoints"}:

@@ -39,6 +39,11 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 MOST_COMPACTIONS = 3  # of one kind, if crashes of a member interrupt them
+AS_TYPED = {
+    "repair": Command("repair", again=True),
+    "restore": Command("restore", again=True),
+    "undo": Command("undo", again=True),
+}
 
 
 class RepairPlatform(Protocol):
@@ -233,7 +238,7 @@ class RepairRun:
     @property
     def again(self) -> Command:
         """Return the command that the user has typed."""
-        return Command(self.verb, again=True)
+        return AS_TYPED[self.verb]
 
     @property
     def selection(self) -> object:

@@ -182,7 +182,7 @@ class Chooser:
         """Return the command that gives the cluster the data of this kept copy instead."""
         if self.run.verb == "repair":
             return AGAIN.plus("--rebuild --backup {}", kept_copy)
-        return Command("{} {}", self.run.verb, kept_copy, again=True)
+        return self.run.again.plus("{}", kept_copy)
 
     @property
     def disks(self) -> Disks:

@@ -32,8 +32,8 @@ from etcdpilot.workflows.backup import member_salvage
 from etcdpilot.workflows.change.room import managed_room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.rebuild import clients, site
-from tests.unit.data_copies import data_copy
 from tests.simulation import own_guards
+from tests.unit.data_copies import data_copy
 from tests.unit.workflows.repair.rebuild_platforms import (
     CHART,
     CONTAINERS,
@@ -47,6 +47,7 @@ from tests.unit.workflows.repair.rebuild_platforms import (
 from tests.unit.workflows.repair.runs import asked
 from tests.unit.workflows.stopped_members import request
 
+ROOT = Path(__file__).parents[5]
 ALL_OPTIONS = "--rebuild --accept-data-loss --lost new"
 # AuthUserAdd, AuthRoleAdd, AuthUserGrantRole and AuthEnable.
 ENABLING_AUTH = (
@@ -339,7 +340,7 @@ OWN_CELLS = {
     quota_before_the_users_start: dict.fromkeys(OWN, "The restore sets the quota itself."),
     room: {
         OWN_HOSTS: "tests/hosts/test_restore.py::test_a_disk_that_is_full_on_one_host_is_told_before_anything_stops",
-        OWN_PODS: "tests/unit/workflows/repair/rebuild/test_guards_by_platform.py::test_data_that_does_not_fit_on_a_new_volume_is_refused",
+        OWN_PODS: f"{__file__}::test_data_that_does_not_fit_on_a_new_volume_is_refused",
     },
     v2_keys: dict.fromkeys(OWN, V2_ON_REAL_MEMBERS),  # the export needs only etcd's API
     lock_of_another: {OWN_PODS: "Pods share no host. See the Lease below."},
@@ -358,10 +359,7 @@ async def test_the_guard_holds(guard, platform, tmp_path, monkeypatch):
 
 
 async def test_data_that_does_not_fit_on_a_new_volume_is_refused(tmp_path):
-    file = tmp_path / "cluster.yaml"
-    file.write_text(
-        "name: prod\nmembers: 3\netcd: {version: 3.6.18}\nhosts: {kubernetes: {namespace: etcd}}"
-    )
+    file = shutil.copy(ROOT / "examples/kubernetes/cluster.yaml", tmp_path)
     context = Mock(wanted=select_cluster(str(file), None).wanted)
     small, large = (RoomDemand("etcd-0", Filling.UNPACK, size) for size in (1 << 20, 1 << 40))
     assert await managed_room_refusals([small], context) == ()
@@ -383,4 +381,4 @@ def test_no_cell_of_our_own_members_is_empty(platform):
         cell = OWN_CELLS.get(guard, {}).get(platform) or simulated.get(guard.__name__)
         assert cell in own_guards.GUARDS or isinstance(cell, str), guard.__name__
         file, _, test = str(cell).partition("::")
-        assert not test or f"def {test}(" in (Path(__file__).parents[5] / file).read_text()
+        assert not test or f"def {test}(" in (ROOT / file).read_text()

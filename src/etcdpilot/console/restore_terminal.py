@@ -32,7 +32,7 @@ from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
-from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.interface import AS_TYPED, RepairRun
 from etcdpilot.workflows.repair.report import RepairReport
 from etcdpilot.workflows.repair.restore_in_place import restore_in_place
 
@@ -88,7 +88,7 @@ class RestoreTerminal(RepairTerminal):
         """Let advice to name all hosts repeat this command, and not begin a repair."""
         if command != REPAIR_ON_HOSTS:
             return command
-        return Command("{} --host HOST…", self.verb, again=True, selects=False)
+        return replace(AS_TYPED[self.verb].plus("--host HOST…"), selects=False)
 
     def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
         """Open the file, kept copy, backup or recorded moment that is restored, as a snapshot."""
@@ -119,7 +119,7 @@ class RestoreTerminal(RepairTerminal):
         """Refuse: what the one question of a restore does not cover needs its option."""
         (answer,) = question.answers
         assert isinstance(answer, Repair)
-        again = Command(self.verb, again=True).plus("{}", list(chain(*answer.options)))
+        again = AS_TYPED[self.verb].plus("{}", list(chain(*answer.options)))
         remedy = Remedy("To restore it all the same:", again)
         refusal = Refused(question.text, remedy=remedy, code=question.code)
         raise refusal.with_facts(topic=question.topic.value)
