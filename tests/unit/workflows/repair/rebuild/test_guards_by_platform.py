@@ -8,7 +8,6 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot.console.selecting.cluster_selection import select_cluster
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER
 from etcdpilot.kube.interface import LEASE
@@ -22,14 +21,12 @@ from etcdpilot.model.errors import (
     Refused,
     StalePlanError,
 )
-from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.workflows.backup import member_salvage
-from etcdpilot.workflows.change.room import managed_room_refusals
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.repair.rebuild import clients, site
 from tests.simulation import own_guards
@@ -340,7 +337,7 @@ OWN_CELLS = {
     quota_before_the_users_start: dict.fromkeys(OWN, "The restore sets the quota itself."),
     room: {
         OWN_HOSTS: "tests/hosts/test_restore.py::test_a_disk_that_is_full_on_one_host_is_told_before_anything_stops",
-        OWN_PODS: f"{__file__}::test_data_that_does_not_fit_on_a_new_volume_is_refused",
+        OWN_PODS: "tests/simulation/test_guards_of_own_members.py::test_data_that_does_not_fit_on_a_new_volume_is_refused",
     },
     v2_keys: dict.fromkeys(OWN, V2_ON_REAL_MEMBERS),  # the export needs only etcd's API
     lock_of_another: {OWN_PODS: "Pods share no host. See the Lease below."},
@@ -356,15 +353,6 @@ CELLS = [(guard, platform) for guard, (tried, _) in TABLE.items() for platform i
 @pytest.mark.parametrize(("guard", "platform"), CELLS, ids=lambda x: getattr(x, "__name__", x))
 async def test_the_guard_holds(guard, platform, tmp_path, monkeypatch):
     await guard(BrokenSite(platform, tmp_path, monkeypatch))
-
-
-async def test_data_that_does_not_fit_on_a_new_volume_is_refused(tmp_path):
-    file = shutil.copy(ROOT / "examples/kubernetes/cluster.yaml", tmp_path)
-    context = Mock(wanted=select_cluster(str(file), None).wanted)
-    small, large = (RoomDemand("etcd-0", Filling.UNPACK, size) for size in (1 << 20, 1 << 40))
-    assert await managed_room_refusals([small], context) == ()
-    (refusal,) = await managed_room_refusals([large], context)
-    assert "does not fit on a new volume" in refusal.what
 
 
 def test_no_cell_is_empty():
