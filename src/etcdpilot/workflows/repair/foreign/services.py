@@ -167,7 +167,7 @@ class ServiceMembers(ForeignMembers):
         if not newcomers:
             return step
         what = f"The cluster was rebuilt without {listed(tuple(newcomers))}."
-        adding = (Command("member add {} {}", *each) for each in newcomers.items())
+        adding = (Command("member add {} {}", name, host) for name, host in newcomers.items())
         remedy = self.after_adoption(INSTALLING, *adding)
         return ManualTask(Finding.error("CLU-002", CLUSTER, what), remedy)
 
