@@ -244,9 +244,8 @@ def left_alone(
     installing = None
     if evidence.manager.can_be_adopted and evidence.installed:
         installing = Remedy(
-            "Or let etcdpilot manage the cluster, and install each member:",
+            "Or write a cluster file first. With it, adding a member also installs etcd:",
             Command("adopt {} > cluster.yaml", evidence.member_logins),
-            Command("member add NAME HOST", selects=False),
         )
     return Finding(
         "CLU-002",
