@@ -58,6 +58,7 @@ make_data() { # it may be a link whose target is gone, or the directory in which
     [ -n "$engine" ] || restorecon -- "$real" >/dev/null 2>&1 || :
 }
 size_of() { stat -c %s -- "$1"; }
+read_input() { head -c "$1"; } # in a pod, the input has no end
 is_done() { [ -e moved ] && [ ! -e "$blocker" ] && [ ! -e blocked ]; }
 block() {
     for each in "$data/member" "$snap" "$wal"; do
@@ -86,7 +87,7 @@ CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
 APPEND = r"""
 make_data && mkdir -p -- "$new" && enter || exit 1
 [ "$2" != "$3" ] || rm -f -- "$1"
-head -c "$2" >>"$1"
+read_input "$2" >>"$1"
 [ "$(size_of "$1")" -eq "$3" ] || { echo "$1 was not received completely" >&2; exit 1; }
 """
 # $1 the directory with the database of a kept copy, $2 that with its WAL.

@@ -37,6 +37,7 @@ else
     mv() { [ "$1" != -T ] || shift; command mv "$@"; }
 fi
 new=$(beside "$data")
+read_input() { cat; } # head copies in small pieces
 is_ready() { [ "$(cat -- "$new/ready/mark" 2>/dev/null)" = "$1" ]; }
 discard() ( # the mark goes first, so that a part is never taken for the whole
     [ -e "$new" ] || exit 0
