@@ -121,7 +121,9 @@ def restore(
         from etcdpilot.console.restore_terminal import RestoreTerminal
 
         refuse_options_for_file()
-        source = snapshot_name or ("the recorded moment" if moment else None)
+        source = (
+            f"the recorded moment {moment.revision or moment.words}" if moment else snapshot_name
+        )
         terminal = RestoreTerminal(
             call,
             call.dry_run,

@@ -6,6 +6,7 @@ from etcdpilot.model.reports.given_up import as_sides, given_up_beside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.workflows.context.kept_copies import names_kept_copy
+from etcdpilot.workflows.repair.rebuild.in_place import is_same_source
 from tests.unit.data_copies import changed, copies_of, data_copy
 from tests.unit.tables import cases
 
@@ -20,6 +21,18 @@ from tests.unit.tables import cases
 )
 def test_which_backups_are_kept_copies(name, is_kept):
     assert names_kept_copy(name) is is_kept
+
+
+@cases(
+    "begun, named, is_same",
+    {
+        "a kept copy by its path": ("m1:/data/member.aside-1", "/data/member.aside-1", True),
+        "the same file": ("monday/etcd.db", "monday/etcd.db", True),
+        "another file with that name": ("monday/etcd.db", "friday/etcd.db", False),
+    },
+)
+def test_which_source_an_interrupted_rebuild_stands_for(begun, named, is_same):
+    assert is_same_source(begun, named) is is_same
 
 
 def stopped(name, cluster_id, index):

@@ -8,6 +8,7 @@ from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.kept_copies import is_kept_name
 from etcdpilot.planning.commands.rebuild import (
     RebuildInput,
     States,
@@ -122,13 +123,20 @@ def refuse_other_choice(run: RepairRun, state: LockedState) -> None:
         if begun is None:
             doubt = "The interrupted rebuild is finished with the data that it has chosen."
             run.user.tell(f"{doubt} If that is not {run.backup}, run this again afterwards.")
-        elif posixpath.basename(begun) != posixpath.basename(run.backup):
+        elif not is_same_source(begun, run.backup):
             run.report.has_finished_other_rebuild = True
             run.user.tell(f"An interrupted rebuild comes first. It does not use {run.backup}.")
     elif run.named:
         require_same_choice(state, run.named)
         # If it began on another machine, this one has no record of its choice.
         run.user.tell("--member is not used: the interrupted rebuild has chosen its data.")
+
+
+def is_same_source(one: str, other: str) -> bool:
+    """Tell whether two names stand for one source. A kept copy may be named without its member."""
+    if is_kept_name(one):
+        return posixpath.basename(one) == posixpath.basename(other)
+    return one == other
 
 
 def is_other_than_backup(run: RepairRun) -> bool:
