@@ -9,7 +9,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.observing.keys.key_counts import Patience
+from etcdpilot.observing.keys.key_counts import ExtraTime
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
 
 
@@ -37,5 +37,5 @@ def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix
 async def test_only_small_keys_extend_the_time_of_a_comparison(keys, size, more):
     async with asyncio.timeout(100) as limit:
         end = limit.when()
-        Patience(limit).note(keys, keys * size)
+        ExtraTime(limit).note(keys, keys * size)
         assert limit.when() - end == pytest.approx(more)

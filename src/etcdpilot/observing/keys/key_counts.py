@@ -29,7 +29,7 @@ SMALL_KEY, SECONDS_PER_SMALL_KEY, MOST_FOR_SMALL_KEYS = 512, 50e-6, 60.0
 TOO_SLOW = Unknown("it would take too long")
 
 
-class Patience:
+class ExtraTime:
     """Extends a time limit for each small key that has been read."""
 
     def __init__(self, limit: asyncio.Timeout) -> None:
@@ -56,7 +56,7 @@ async def count_differences(
             size = await size_of(before) + await size_of(after)
             if seconds is not None and size > seconds * BEST_BYTES_PER_SECOND:
                 return TOO_SLOW
-            return Known(await counted(before, after, prefix, Patience(limit)))
+            return Known(await counted(before, after, prefix, ExtraTime(limit)))
     except TimeoutError:
         return TOO_SLOW
     except Denied:
@@ -77,27 +77,27 @@ async def size_of(side: Side) -> int:
     return (await side.maintenance.status(timeout=REQUEST_SECONDS)).most_in_use
 
 
-async def counted(before: Side, after: Side, prefix: bytes, patience: Patience) -> KeyCounts:
+async def counted(before: Side, after: Side, prefix: bytes, extra_time: ExtraTime) -> KeyCounts:
     with ExitStack() as files:
         tally = KeyTally(files)
-        revision_before = await read_side(before, prefix, tally.before, patience)
-        revision_after = await read_side(after, prefix, tally.after, patience)
+        revision_before = await read_side(before, prefix, tally.before, extra_time)
+        revision_after = await read_side(after, prefix, tally.after, extra_time)
         for _ in tally.count():
             await asyncio.sleep(0)
     rows = tuple(PrefixCount(*row) for row in tally.rows())
     return KeyCounts(rows, tally.keys_before, tally.keys_after, revision_before, revision_after)
 
 
-async def read_side(side: Side, prefix: bytes, into: HashedKeys, patience: Patience) -> int:
+async def read_side(side: Side, prefix: bytes, into: HashedKeys, extra_time: ExtraTime) -> int:
     """Return the revision that was read."""
     if side is None:
         return 0
     if isinstance(side, Path):
-        return await read_snapshot(side, prefix, into, patience)
-    return await read_served(side, prefix, into, patience)
+        return await read_snapshot(side, prefix, into, extra_time)
+    return await read_served(side, prefix, into, extra_time)
 
 
-async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys, patience: Patience) -> int:
+async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys, extra_time: ExtraTime) -> int:
     """Read it in the event loop, with pauses: a thread would go on after a timeout."""
     keys = size = 0  # since the last pause
     with BoltFile.open(path) as database:
@@ -108,14 +108,14 @@ async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys, patience: P
                 into.add(pair.key, None if is_tombstone(name) else pair.value)
             keys, size = keys + 1, size + len(record)
             if size > BYTES_BETWEEN_PAUSES:
-                patience.note(keys, size)
+                extra_time.note(keys, size)
                 keys = size = 0
                 await asyncio.sleep(0)
         return read_revisions(database).current
 
 
 async def read_served(
-    member: CoreClient, prefix: bytes, into: HashedKeys, patience: Patience
+    member: CoreClient, prefix: bytes, into: HashedKeys, extra_time: ExtraTime
 ) -> int:
     """Read all keys at one revision. If that is compacted meanwhile, go on at a newer one."""
     pager = Pager(*key_range(prefix, True, b""), whole_size=await size_of(member))
@@ -138,7 +138,7 @@ async def read_served(
         for pair in page.kvs:
             if not pair.key.startswith(OWN):
                 into.add(pair.key, pair.value)
-        patience.note(len(page.kvs), sum(len(x.key) + len(x.value) for x in page.kvs))
+        extra_time.note(len(page.kvs), sum(len(x.key) + len(x.value) for x in page.kvs))
         revision = revision or page.header.revision
         first_revision = first_revision or revision
         pager.turn(page)
