@@ -28,7 +28,7 @@ POD_NAME = {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.nam
 SCRIPTS = "/opt/bitnami/scripts/etcd"
 TOOLS = (
     *("chmod", "chown", "cut", "dd", "dirname", "getent", "grep", "head", "id", "ls", "mv"),
-    *("readlink", "rm", "rmdir", "sed", "stat", "sync", "tail", "touch", "tr", "truncate", "wc"),
+    *("readlink", "rm", "rmdir", "sed", "stat", "sync", "tail", "touch", "tr", "truncate"),
 )
 
 

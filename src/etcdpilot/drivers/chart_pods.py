@@ -29,7 +29,7 @@ from etcdpilot.model.spec.pods import CONTAINER
 OTHER_IMAGE = "Pass --tools-image with an image that has sh and GNU coreutils."
 # A missing tool must not show only after the member was removed.
 HAS_TOOLS = r"""
-for tool in cat chmod chown dd head mkdir mv rm rmdir stat sync touch truncate wc; do
+for tool in cat chmod chown dd head mkdir mv rm rmdir stat sync touch truncate; do
     command -v $tool >/dev/null || { echo "Its image has no $tool. $1" >&2; exit 1; }
 done
 """
