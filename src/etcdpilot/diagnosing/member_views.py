@@ -5,7 +5,7 @@ The two differ only in who says which members there are: our records, or etcd's 
 
 from __future__ import annotations
 
-__lazy_modules__ = ["etcdpilot.rendering.pods"]
+__lazy_modules__ = ["etcdpilot.platforms.registry"]
 
 from collections.abc import Iterator, Sequence
 from copy import replace
@@ -20,13 +20,11 @@ from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.rendering.pods import STATEFUL_SET_FILE, placement
+from etcdpilot.platforms.registry import platform_of
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.state.observation import HostObservation
-    from etcdpilot.model.state.rollout import ChangedMember
 
 
 def member_views(
@@ -180,18 +178,6 @@ def silent_hosts(inputs: PlanningInput) -> set[str]:
     stranded = [name for name, host in hosts.items() if host.is_stranded]
     rollout = inputs.recorded.rollout
     if rollout and may_be_change:
-        stranded = [
-            name for name in stranded if keeps_placement(rollout.changed.get(name), hosts[name])
-        ]
+        keeps_placement = platform_of(inputs.wanted).keeps_placement
+        stranded = [x for x in stranded if keeps_placement(rollout.changed.get(x), hosts[x])]
     return {*observed.without_silent_nodes().unreachable, *stranded}
-
-
-def keeps_placement(change: ChangedMember | None, host: HostObservation) -> bool:
-    """Tell whether a pod is known to ask the same of a node as before the change."""
-    if not (change and host.pod) or host.pod.is_outdated:
-        return False
-    for old in change.files:
-        new = host.file(old.path)
-        if new and old.path.endswith(STATEFUL_SET_FILE):
-            return placement(old.text) == placement(new.text)
-    return False

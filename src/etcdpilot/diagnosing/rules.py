@@ -11,8 +11,6 @@ __lazy_modules__ = [
     "etcdpilot.diagnosing.member_views",
     "etcdpilot.diagnosing.members",
     "etcdpilot.diagnosing.members.log_events",
-    "etcdpilot.diagnosing.pods",
-    "etcdpilot.diagnosing.pods.pod_rules",
     "etcdpilot.diagnosing.summary.gaps",
 ]
 
@@ -249,8 +247,7 @@ def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> lis
         from etcdpilot.diagnosing.managers.embedded import with_embedded_outages
 
         findings = with_embedded_outages(with_failed_starts(findings, evidence), evidence)
-    if evidence.pods:
-        findings = with_pod_findings(findings, evidence)
+    findings = with_pod_findings(findings, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         findings = with_histories(findings, evidence)
     findings = with_other_ca_first(list(without_accusing_others(findings, evidence)))

@@ -14,6 +14,10 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from etcdpilot.model.code_names import CRASH_LOOP, POD_CRASH_LOOP
+
+CRASH_LOOPS = (CRASH_LOOP, POD_CRASH_LOOP)  # the codes on all platforms
+
 
 class HostState(Enum):
     """Says whether the host of a member can be reached."""

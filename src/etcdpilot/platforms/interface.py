@@ -19,6 +19,7 @@ from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.rendering.options import Options
 from etcdpilot.rendering.process_options import options_in_force
 
@@ -205,6 +206,10 @@ class Platform(ABC):
     ) -> Iterator[Refusal]:
         """It seems to be stopped, but runs in a way that `stop` does not reach."""
         return iter(())
+
+    def keeps_placement(self, change: ChangedMember | None, host: HostObservation) -> bool:
+        """Tell whether a member is known to ask the same of its machine as before the change."""
+        return False
 
     def volume_refusals(self, name: str, host: HostObservation) -> Iterator[Refusal]:
         """Refuse if the platform would delete the member's volume as soon as it stops."""

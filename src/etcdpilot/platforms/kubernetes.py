@@ -22,6 +22,7 @@ from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.drift import Drift
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering import pods
 from etcdpilot.rendering.options import Options
@@ -138,6 +139,15 @@ class MemberPods(Platform):
                 "I24",
                 members=(member.name,),
             )
+
+    def keeps_placement(self, change: ChangedMember | None, host: HostObservation) -> bool:
+        if not (change and host.pod) or host.pod.is_outdated:
+            return False
+        for old in change.files:
+            new = host.file(old.path)
+            if new and old.path.endswith(pods.STATEFUL_SET_FILE):
+                return pods.placement(old.text) == pods.placement(new.text)
+        return False
 
     def volume_refusals(self, name: str, host: HostObservation) -> Iterator[Refusal]:
         if host.pod is not None and host.pod.deleted_claim is not None:

@@ -1,5 +1,7 @@
 """Reports objects of the members that somebody has edited or deleted."""
 
+__lazy_modules__ = ["etcdpilot.platforms.registry"]  # `status` does not run this rule
+
 from collections.abc import Iterator
 from copy import replace
 

@@ -165,6 +165,10 @@ class DataCopy(Struct, frozen=True):
         return self.process.runs
 
     @property
+    def is_detached(self) -> bool:
+        return self.process.is_detached
+
+    @property
     def url(self) -> str:
         return self.process.url
 

@@ -264,7 +264,7 @@ def unread_quorum_refusal(
         if name not in touched:
             continue
         own = [copy for copy in copies if is_among(copy, (name,))]
-        if any(copy.process.is_detached for copy in own):
+        if any(copy.is_detached for copy in own):
             return in_deleted_files(name).refusal
         is_unread = all(copy.has_no_write or copies.fate(copy) is Relation.UNKNOWN for copy in own)
         if member.denied and is_unread:

@@ -2,7 +2,6 @@
 
 from etcdpilot.model.code_names import (
     CORRUPT_ALARM,
-    CRASH_LOOP,
     DATABASE_FULL,
     DATABASE_NEARLY_FULL,
     MEMBER_DOWN,
@@ -10,12 +9,11 @@ from etcdpilot.model.code_names import (
     NO_LEADER,
     OLD_MEMBERS_RETURNED,
     OUTDATED_PEER_URL,
-    POD_CRASH_LOOP,
     STUCK_LEARNER,
     UNKNOWN_CRASH,
 )
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.repair_picture import CRASH_LOOPS, Cure, Move
 from etcdpilot.model.reports.certificate_rows import ISSUED, is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 
@@ -27,8 +25,7 @@ WITHOUT_CAUSE = (
     STUCK_LEARNER,
     NO_LEADER,
     UNKNOWN_CRASH,
-    CRASH_LOOP,
-    POD_CRASH_LOOP,
+    *CRASH_LOOPS,
 )
 CAUSES = {
     Cure.FREE_SPACE: FULL,

@@ -239,9 +239,9 @@ class MemberJudge:
         Its disk may be full, or only not mounted. Without a quorum, a rebuild reads each host
         itself. A member of a StatefulSet cannot rejoin without a pod.
         """
-        has_no_pod = self.platform.starts_itself and member.host is HostAccess.UNREAD
+        is_not_placed = self.platform.starts_itself and member.host is HostAccess.UNREAD
         is_unknown = self.quorum.holds and Probe.HOST in member.examination.failed_probes
-        return member.blocks_rejoin or has_no_pod or is_unknown
+        return member.blocks_rejoin or is_not_placed or is_unknown
 
     def may_have_own_writes(self, member: MemberView) -> bool:
         """Tell whether unusable data may have writes that the quorum lacks, so that we must ask.
