@@ -100,7 +100,7 @@ def test_the_guard_keeps_old_members_down_unless_a_person_insists(
     subprocess.run(["/bin/sh", "-c", started.stderr.partition("all the same: ")[2]], check=True)
     subprocess.Popen(["/bin/sh", script], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     until(lambda: LOST[-1] in cluster.members(), 60)
-    cluster.run("repair", "--yes")
+    cluster.run("repair", "--yes", patience=200)  # each look waits for the mute old member
     require_healthy(cluster)
 
 
