@@ -5,6 +5,7 @@ from copy import replace
 from etcdpilot.diagnosing.member_views import member_views
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.repair_picture import Seat
+from etcdpilot.model.reports.copies import Copies
 from etcdpilot.model.reports.member_view import HostAccess
 from etcdpilot.model.reports.starts import Probe
 from etcdpilot.model.state.member_state import Standing
@@ -75,4 +76,6 @@ def test_data_that_was_not_read_is_neither_empty_nor_dispensable():
     unread = replace(seen(2), data=late, failed_probes=frozenset({Probe.DATA}))
     views = member_views(one_down(unread))
     assert [view.has_examination for view in views] == [False, True, False]
-    assert not any(view.is_empty or view.is_spoiled or view.is_dispensable(()) for view in views)
+    assert not any(
+        view.is_empty or view.is_spoiled or view.is_dispensable(Copies()) for view in views
+    )
