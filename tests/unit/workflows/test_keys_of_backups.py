@@ -7,6 +7,7 @@ import pytest
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.diff import differences
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.observing.keys.key_counts import ExtraTime
@@ -29,6 +30,24 @@ def test_the_live_keys_of_a_revision_come_in_the_order_of_bytes(tmp_path, prefix
     with BoltFile.open(tmp_path / "db") as file, sorted_keys(file, prefix, revision) as found:
         assert len(found) == len(expected) > 0
         assert [kv for page in found.pages() for kv in page] == expected
+
+
+@pytest.mark.parametrize("size", [1, 5000])
+def test_two_snapshots_differ_by_values_and_revisions_also_in_large_records(tmp_path, size):
+    def snapshot(name, changes):
+        records = []
+        for at, (key, value) in enumerate(changes.split(), 2):
+            kv = KeyValue(key.encode(), value.encode() * size, 2, at, 1, 0)
+            records.append((record_name(at, 0, is_deletion=value == "-"), record_value(kv)))
+        write_snapshot(tmp_path / name, {b"key": records, b"meta": []})
+        return BoltFile.open(tmp_path / name)
+
+    with (
+        snapshot("old", "e1 d1 c1 b1 f1 f-") as old,
+        snapshot("new", "e1 d2 c1 b1 c- b1 a1") as new,
+    ):
+        found = [(each.key, each.kind.value) for each in differences(old, new)]
+    assert found == [(b"a", "added"), (b"b", "rewritten"), (b"c", "removed"), (b"d", "changed")]
 
 
 @pytest.mark.parametrize(

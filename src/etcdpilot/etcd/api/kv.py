@@ -7,7 +7,7 @@ from typing import Never
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.api import responses
-from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, LARGEST_PAGE_OF_KEYS, Pager
+from etcdpilot.etcd.api.range_pages import LARGEST_PAGE, LARGEST_PAGE_OF_KEYS, Pager, ahead
 from etcdpilot.etcd.api.txn import (
     Delete,
     Get,
@@ -133,28 +133,38 @@ class Kv(Part):
         keys_only: bool = False,
         timeout: float | None = None,
     ) -> AsyncGenerator[tuple[KeyValue, ...]]:
-        """As `scan`, but one page at a time."""
+        """As `scan`, but one page at a time. The next one is read while the caller has this."""
         largest = LARGEST_PAGE_OF_KEYS if keys_only else LARGEST_PAGE
         pager = Pager(*key_range(key, not range_end, range_end), largest)
-        while not pager.is_done:
-            request = pb.RangeRequest(
-                key=pager.start,
-                range_end=pager.end,
-                limit=pager.limit,
-                revision=revision,
-                keys_only=keys_only,
-            )
-            try:
-                page = await self._range(request, timeout)
-            except Unavailable as error:  # the member may have to read each key from its disk
-                is_late = any(each.code == "DEADLINE_EXCEEDED" for each in error.failures)
-                if is_late and pager.shrink():
-                    continue
-                raise
-            if page.kvs or not pager.keys_left:  # an empty range has one empty page
-                yield page.kvs
-            revision = revision or page.header.revision
+
+        async def next_page() -> RangeResult:
+            while True:
+                request = pb.RangeRequest(
+                    key=pager.start,
+                    range_end=pager.end,
+                    limit=pager.limit,
+                    revision=revision,
+                    keys_only=keys_only,
+                )
+                try:
+                    return await self._range(request, timeout)
+                except Unavailable as error:  # the member may have to read each key from its disk
+                    is_late = any(each.code == "DEADLINE_EXCEEDED" for each in error.failures)
+                    if not (is_late and pager.shrink()):
+                        raise
+
+        page = await next_page()
+        revision, is_empty = revision or page.header.revision, not page.count
+        while True:
             pager.turn(page)
+            if pager.is_done:
+                break
+            async with ahead(next_page) as coming:
+                if page.kvs:
+                    yield page.kvs
+                page = await coming()
+        if page.kvs or is_empty:  # an empty range has one empty page
+            yield page.kvs
 
     async def put(
         self,

@@ -7,8 +7,12 @@ times. So a page ends where the common prefix of the previous page ends.
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from itertools import takewhile
 
+from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
 from etcdpilot.model.etcd.answers import RangeResult
 
@@ -19,6 +23,9 @@ FIRST_PAGE, LARGEST_PAGE, GROWTH = 64, 10_000, 16
 # etcd loads the values of a page even if it returns only the keys, and does not tell their size.
 LARGEST_PAGE_OF_KEYS = 500
 CHEAP_TO_COUNT = 20_000  # keys
+SENDING_SECONDS = 0.001  # in which a request leaves, before the caller occupies the event loop
+
+type ReadPage = Callable[[], Awaitable[RangeResult]]
 
 
 class Pager:
@@ -77,6 +84,25 @@ class Pager:
             fitting = min(fitting, PAGE_BYTES * keys // self._whole_size)
         justified = max(self.limit, GROWTH * len(page.kvs))
         return max(1, min(self._largest, fitting, justified))
+
+
+@asynccontextmanager
+async def ahead(read: ReadPage) -> AsyncIterator[ReadPage]:
+    """Begin to read a page, so that etcd works while the block runs. Yields the wait for it."""
+    task = asyncio.ensure_future(read())
+
+    async def result() -> RangeResult:
+        try:
+            return await task
+        except Unavailable:  # the block may have held the event loop beyond the deadline
+            return await read()
+
+    try:
+        await asyncio.sleep(SENDING_SECONDS)
+        yield result
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
 
 
 def _common_prefix(one: bytes, other: bytes) -> bytes:

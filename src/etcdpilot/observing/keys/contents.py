@@ -8,6 +8,7 @@ import math
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from copy import replace
+from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -96,7 +97,11 @@ async def all_pages(client: CoreClient) -> AsyncIterator[tuple[KeyValue, ...]]:
 
 def stored_bytes(kv: KeyValue | pb.KeyValue) -> int:
     """About how much of the database one revision of this key takes."""
-    record = len(kv.key) + len(kv.value) + RECORD_OVERHEAD
+    return bytes_of_record(len(kv.key) + len(kv.value) + RECORD_OVERHEAD)
+
+
+@lru_cache(PAGE)
+def bytes_of_record(record: int) -> int:
     together = max(2, int(FILLED * PAGE / record))
     return math.ceil(together * record / PAGE) * PAGE // together
 

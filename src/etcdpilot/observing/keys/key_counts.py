@@ -8,6 +8,7 @@ from etcdpilot.etcd.api.range_pages import Pager
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Denied
 from etcdpilot.etcd.keys import key_range
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.key_tally import HashedKeys, KeyTally
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions, records
@@ -80,8 +81,11 @@ async def size_of(side: Side) -> int:
 async def counted(before: Side, after: Side, prefix: bytes, extra_time: ExtraTime) -> KeyCounts:
     with ExitStack() as files:
         tally = KeyTally(files)
-        revision_before = await read_side(before, prefix, tally.before, extra_time)
-        revision_after = await read_side(after, prefix, tally.after, extra_time)
+        # At once, so that a snapshot is read while the member works.
+        revision_before, revision_after = await gather_all(
+            read_side(before, prefix, tally.before, extra_time),
+            read_side(after, prefix, tally.after, extra_time),
+        )
         for _ in tally.count():
             await asyncio.sleep(0)
     rows = tuple(PrefixCount(*row) for row in tally.rows())

@@ -17,7 +17,7 @@ from etcdpilot.model.etcd.v2_api import V2Logins
 # etcd's own limits are 128 operations a transaction and 1.5 MiB a request, unless its options say
 # otherwise.
 MOST_OPERATIONS, MOST_BYTES = 128, 1024 * 1024
-AT_ONCE = 4
+AT_ONCE = 8
 # Of etcd, and of the gRPC library inside it: their code alone (RESOURCE_EXHAUSTED) also means a
 # full database.
 TOO_BIG = ("request is too large", "larger than max", "too many operations")

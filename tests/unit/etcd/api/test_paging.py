@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from bisect import bisect_left
 
@@ -11,6 +12,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.etcd.api import range_pages
 from etcdpilot.etcd.api.range_pages import Pager
+from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
@@ -71,6 +73,26 @@ def test_small_keys_get_small_pages_only_if_the_database_has_room_for_large_ones
         pager.end = b"\0"
         pager.turn(RangeResult(Header(1, 1, 1, 1), kvs, 200_000 - pager.keys_read, True))
     assert pager.limit == limit
+
+
+async def test_a_page_that_is_read_ahead_is_asked_for_again_if_its_time_ran_out():
+    answers = [Unavailable("KV/Range", "It is too late."), "page"]
+
+    async def read():
+        if isinstance(answer := answers.pop(0), Exception):
+            raise answer
+        return answer
+
+    async with range_pages.ahead(read) as coming:
+        assert answers == ["page"]
+        assert await coming() == "page"
+
+
+async def test_a_caller_that_stops_reading_leaves_no_request_behind():
+    before = asyncio.all_tasks()
+    async with range_pages.ahead(asyncio.Event().wait):
+        assert asyncio.all_tasks() != before
+    assert asyncio.all_tasks() == before
 
 
 def test_pages_become_smaller_if_one_takes_too_long_but_not_endlessly():
