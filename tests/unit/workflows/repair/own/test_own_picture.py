@@ -9,6 +9,8 @@ from etcdpilot.diagnosing.member_views import silent_hosts
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
+from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -217,7 +219,9 @@ def test_a_pod_without_a_node_is_silent_unless_a_change_may_be_at_fault(
         is_stranded=True, pod=SimpleNamespace(is_outdated=is_outdated, is_node_silent=False)
     )
     rollout = zone_before and Mock(changed={A: Mock(files=[stateful_set(zone_before)])})
-    assert (A in silent_hosts(inputs(host, states=states, rollout=rollout))) is is_silent
+    observed = inputs(host, states=states, rollout=rollout)
+    in_pods = replace(observed.wanted, kind=HostKind.KUBERNETES, pods=PodsSpec("etcd"))
+    assert (A in silent_hosts(replace(observed, wanted=in_pods))) is is_silent
 
 
 @cases(
