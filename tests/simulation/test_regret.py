@@ -9,6 +9,7 @@ from lab.generators.simulate.regrets import draw_regret, sequence_of
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, story
 from lab.generators.simulate.variants import Variant
 from lab.generators.simulate.world import disk
+from lab.generators.simulate.world.store import Store
 from lab.support.extent import only_long
 from lab.support.regret.judge import UNDONE
 
@@ -47,6 +48,14 @@ def test_the_history_of_a_stopped_member_gets_its_own_way_back(site, mistake, in
     run = lived(site, f"{split}; {mistake}; regret keys", in_pods=in_pods)
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
     assert run.regrets == {("mistake", UNDONE): 1}
+
+
+def test_a_simulated_log_tells_its_last_write_from_all_earlier_ones():
+    """Otherwise old members with later writes would seem to have none."""
+    store = Store({})
+    for number in range(1, 200):
+        store = store.next(writes=store.writes | 1 << number)
+    assert len(set(store.digests)) == store.index
 
 
 def test_a_repair_that_ends_before_its_summary_leaves_the_way_back_to_the_next(site, monkeypatch):

@@ -4,11 +4,17 @@ snapshots can share it."""
 from copy import replace
 from dataclasses import dataclass, field
 from typing import NamedTuple
+from zlib import crc32
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.snapshot.records import REVISION
 
 EMPTY_BYTES = 20480
+
+
+def digest_of(writes):
+    """Stand for a log entry by the writes up to it. Their `hash` would repeat after 61 writes."""
+    return writes and crc32(b"%x" % writes)
 
 
 class Member(NamedTuple):
@@ -65,7 +71,7 @@ class Store:
         """After one more entry of the log. Much quicker than `replace`."""
         new = object.__new__(Store)
         new.__dict__.update(self.__dict__, index=self.index + 1, **changes)
-        new.__dict__["digests"] = (*self.digests[: self.index], hash(new.writes))
+        new.__dict__["digests"] = (*self.digests[: self.index], digest_of(new.writes))
         if "users" in changes or "roles" in changes:
             new.__dict__.update(auth_revision=self.auth_revision + 1, auth_index=new.index)
         if new.term != self.term:

@@ -7,7 +7,7 @@ from etcdpilot.libs.snapshot.records import REVISION
 from etcdpilot.libs.wal.head import HEAD, owner
 from lab.generators.simulate.world.database import auth_in, opened
 from lab.generators.simulate.world.machine import Data
-from lab.generators.simulate.world.store import Member, Store, live_keys
+from lab.generators.simulate.world.store import Member, Store, digest_of, live_keys
 
 
 def data_from(world, files):
@@ -38,7 +38,7 @@ def store_from(content, known):
     store = replace(
         origin.restored({each.id: each for each in members}, 0),
         index=len(members),
-        digests=(hash(origin.writes),) * len(members),
+        digests=(digest_of(origin.writes),) * len(members),
         keys=keys,
         history=history,
         revision=REVISION.unpack_from(history[-1][0])[0],
