@@ -127,7 +127,7 @@ def load_authority(
 
 
 def prolonged(authority: Authority, now: datetime) -> Authority:
-    """The same CA with a new validity. Its key and its subject stay, so what it has signed is still
+    """The same CA with a later end. Its key and its subject stay, so what it has signed is still
     accepted. SpecError if another CA has signed it."""
     old = authority.certificate
     if old.subject != old.issuer:
@@ -137,9 +137,8 @@ def prolonged(authority: Authority, now: datetime) -> Authority:
         )
     key, end = authority.key, now + DEFAULT_AUTHORITY_LIFETIME
     serial = max(old.serial_number, 0)  # OpenSSL compares it with the one that a leaf may name
-    builder = certificate_builder(
-        old.subject, old.subject, key.public_key(), now - CLOCK_TOLERANCE, end, serial
-    )
+    begin = old.not_valid_before_utc  # some clients reject a leaf that begins before its CA
+    builder = certificate_builder(old.subject, old.subject, key.public_key(), begin, end, serial)
     for each in old.extensions:
         if not isinstance(each.value, x509.AuthorityKeyIdentifier):  # it may name the old serial
             builder = builder.add_extension(each.value, each.critical)
@@ -192,9 +191,16 @@ def make_request(spec: CertificateSpec, key: PrivateKey | None = None) -> tuple[
 
 
 def sign(
-    authority: Authority, spec: CertificateSpec, public_key: object, now: datetime
+    authority: Authority,
+    spec: CertificateSpec,
+    public_key: object,
+    now: datetime,
+    renewed: x509.Certificate | None = None,
 ) -> x509.Certificate:
-    """Sign a leaf for this public key. SpecError if the CA has expired."""
+    """Sign a leaf for this public key. SpecError if the CA has expired.
+
+    It keeps the subject of the `renewed` leaf, and its SANs that are no hosts, such as URIs.
+    """
     not_after = end_of_leaf(authority, spec, now)
     if not_after <= now:
         raise SpecError(
@@ -204,6 +210,11 @@ def sign(
         )
     key = cast("CertificateIssuerPublicKeyTypes", public_key)
     subject = x509_name(leaf_subject(spec))
+    names = alternative_names(spec.dns_names, spec.ip_addresses)
+    if renewed is not None:
+        subject = renewed.subject or subject
+        old_names = extension_of(renewed, x509.SubjectAlternativeName) or ()
+        names += (x for x in old_names if not isinstance(x, x509.DNSName | x509.IPAddress))
     # Some clients reject a leaf that begins before its authority.
     not_before = max(now - CLOCK_TOLERANCE, authority.certificate.not_valid_before_utc)
     builder = (
@@ -214,7 +225,7 @@ def sign(
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
         .add_extension(issuer_key_identifier(authority.certificate), critical=False)
     )
-    if names := alternative_names(spec.dns_names, spec.ip_addresses):
+    if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return builder.sign(authority.key, signing_hash(authority.key))
 

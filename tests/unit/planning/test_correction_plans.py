@@ -20,7 +20,7 @@ from etcdpilot.model.steps.correction_steps import (
 )
 from etcdpilot.model.steps.member_steps import AddLearner, MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.planning.checks.proof import ROOM_TO_START
-from etcdpilot.planning.commands.corrections import PAUSE, correction_plan
+from etcdpilot.planning.commands.corrections import PAUSE, RESTART_LATER, correction_plan
 from tests.unit.clusters import cluster
 from tests.unit.planning.checks.inputs import NAMES, A, B, C, codes, inputs, status
 from tests.unit.tables import cases
@@ -246,3 +246,8 @@ def test_no_ca_is_renewed_if_a_running_member_would_not_start_again():
     members = [renewing(x, is_authority=True) for x in (A, B)]
     members.append(renewing(C, is_authority=True, obstacles=("Its binary is gone.",)))
     assert codes(plan_for("vvv", members).refusals) == "I7"
+
+
+def test_a_minority_is_told_that_it_keeps_the_expired_ca_until_a_restart():
+    plan = plan_for("vvv", [renewing(A, is_authority=True)], Quorum(3, 1, unseen=2))
+    assert RESTART_LATER.format(A) in plan.warnings

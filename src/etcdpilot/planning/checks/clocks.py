@@ -11,6 +11,7 @@ from etcdpilot.model.units import roughly, time_text
 # A certificate is valid from five minutes before it is issued (`pki.authority`). A clock may be so
 # much behind.
 TOLERANCE = timedelta(minutes=5)
+FAR_AHEAD = timedelta(days=1)  # more than a wrong time zone explains
 
 
 def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
@@ -26,15 +27,30 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
     if 2 * len(late) > len(host_clocks) and any(step.signs for step in steps):
         rejecting = rejecting or late[:1]
     for name in rejecting:
-        yield Refusal(
-            f"The clock of {name}'s host is {roughly(inputs.now - host_clocks[name])} behind this machine's.",
-            f"It shows {time_text(host_clocks[name])}. A certificate that is issued now would not be valid there yet, so every "
-            "connection would be rejected. Nothing was changed.",
-            f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}, or on this machine), and run "
-            "this again.",
-            "REF-018",
-            members=(name,),
-        )
+        yield clock_refusal(name, inputs.wanted.machine(name).host, host_clocks[name], inputs.now)
+
+
+def signing_refusal(name: str, host: str, clock: datetime, now: datetime) -> Refusal | None:
+    """Refuse to renew the certificates of an external member, if the clocks differ too much.
+
+    To a wrong clock, sound certificates look expired or postdated, and their successors would be.
+    """
+    if now - TOLERANCE <= clock <= now + FAR_AHEAD:
+        return None
+    return clock_refusal(name, host, clock, now)
+
+
+def clock_refusal(name: str, host: str, clock: datetime, now: datetime) -> Refusal:
+    side, effect = "ahead of", "end too early"
+    if clock < now:
+        side, effect = "behind", "not be valid there yet, so every connection would be rejected"
+    return Refusal(
+        f"The clock of {name}'s host is {roughly(abs(now - clock))} {side} this machine's.",
+        f"It shows {time_text(clock)}. A certificate that is issued now would {effect}. Nothing was changed.",
+        f"Correct the wrong clock (timedatectl on {host}, or on this machine), and run this again.",
+        "REF-018",
+        members=(name,),
+    )
 
 
 def is_postdated(not_before: datetime, inputs: PlanningInput) -> bool:

@@ -29,7 +29,15 @@ from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
 
 TRUE = ("1", "t", "true")
 SAME_CA = "The expired CA keeps its key, so the certificates of the clients stay valid."
-RESTART_TOGETHER = "etcd reads its CA only at its start. Writes pause until a quorum has restarted."
+RESTART_TOGETHER = (
+    "etcd reads its CA only at its start. Writes pause until a quorum has restarted. Open connections "
+    "end, and a client can connect again only once it has the new CA certificate."
+)
+RESTART_LATER = (
+    "Until its restart, {} keeps the expired CA. Renew that on the other hosts too, then restart all "
+    "members together."
+)
+STOP_FIRST = "To restart it anyway, stop it first. Its clients then lose their open connections."
 WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
 
 
@@ -86,7 +94,7 @@ def renewal_plan(
         if refusal is None:
             starting.append(member)
         elif member.may_vote:
-            refusals.append(refusal)
+            refusals.append(replace(refusal, remedy=Remedy(refusal.remedy, STOP_FIRST)))
     record, restart = record_step(members), record_step(starting)
     steps: list[Step] = [record, RenewInPlace(record.members, record.corrections, restart.members)]
     if starting:
@@ -94,6 +102,9 @@ def renewal_plan(
     warnings = list(api_server_warnings(starting))
     if any(member.correction.renewed_authorities for member in members):
         warnings.append(SAME_CA)
+    for member in members:
+        if member.correction.renewed_authorities and member.may_vote and not has_majority:
+            warnings.append(RESTART_LATER.format(member.correction.name))
     without: OptOuts = {**WAS_READ, "login": "Only files of certificates change."}
     if any(member.may_vote for member in starting):
         warnings.append(RESTART_TOGETHER)

@@ -10,6 +10,7 @@ from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign.foreign_member import ForeignMember
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.lint.releases import EVERY_LINE
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
 from etcdpilot.model.edits import AccessEdit, MemberEdit, Rejoin
@@ -116,6 +117,9 @@ async def describe(
     start = await examine(member.machine.run, locate_member(member), with_data=False)
     takes_no_part = standings.get(name) in (Standing.NO_LEADER, Standing.DOWN) or start.resume
     has_process = (await ForeignMember(member).process()).isdigit()
+    may_vote = is_working or (has_process and not takes_no_part)
+    # With an expired CA it refuses us, but still serves over the connections that are open.
+    may_serve = is_working or (may_vote and bool(correction.renewed_authorities))
     return CorrectionFacts(
         correction,
         dict(edited.options),
@@ -125,11 +129,11 @@ async def describe(
         or has_wal(member)
         or bool(entry and entry.client_urls),
         free_bytes=start.free_bytes,
-        may_vote=is_working or (has_process and not takes_no_part),
+        may_vote=may_vote,
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != locate_member(member).data,
         is_static_pod=member.is_static_pod,
-        obstacles=await start_obstacles(edited, correction, inputs) if is_working else (),
+        obstacles=await start_obstacles(edited, correction, inputs) if may_serve else (),
     )
 
 
@@ -151,12 +155,16 @@ async def start_obstacles(
 
 
 def fatal_lines(edited: InstalledMember, name: str, inputs: PlanningInput) -> Iterator[str]:
+    """Yield the lines with which its release would exit. If that is unknown, every release must."""
     status = dict(inputs.observed.etcd.statuses).get(name)
+    releases = EVERY_LINE
     if isinstance(status, Known) and PATTERN.fullmatch(status.value.version):
         releases = (Version.parse(status.value.version),)
-        for finding in service_findings(MemberFiles(edited.files).texts, releases):
-            if finding.is_fatal:
-                yield clean(f"{finding.place.document.name}: {finding.option} {finding.what}.")
+    texts = MemberFiles(edited.files).texts
+    fatal = [[x for x in service_findings(texts, (each,)) if x.is_fatal] for each in releases]
+    for finding in fatal[-1]:
+        if all(finding.place in (x.place for x in of_release) for of_release in fatal):
+            yield clean(f"{finding.place.document.name}: {finding.option} {finding.what}.")
 
 
 def fit_of(member: InstalledMember, peer_urls: tuple[str, ...]) -> tuple[bool, bool]:

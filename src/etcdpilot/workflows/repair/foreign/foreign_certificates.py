@@ -4,9 +4,9 @@ The members keep their keys, and a CA keeps its key and its name. So what it has
 """
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
@@ -18,12 +18,12 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import CertificateEdit, KubeadmEdit, MemberEdit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.reports.certificate_rows import is_ending
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import (
     CertificateFacts,
     CertificateSpec,
-    DistinguishedName,
     KeyKind,
     Purpose,
     split_hosts,
@@ -51,8 +51,10 @@ from etcdpilot.pki.certificate_parser import (
 from etcdpilot.pki.checks import CertificateContext, check_certificate
 from etcdpilot.pki.keys import load_key
 from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.planning.checks.clocks import signing_refusal
 
 URLS = {Purpose.SERVER: "advertise-client-urls", Purpose.PEER: "initial-advertise-peer-urls"}
+ASK_TIME = "date +%s"
 WITH_CA_KEY = Remedy("With the key of their CA, this renews them:", Command("repair --ca-key FILE"))
 
 
@@ -118,23 +120,27 @@ class MemberLeaf(NamedTuple):
                 return not any(each.stops for each in check_certificate(signed[0], use, now))
         return False
 
+    def ends_soon(self, now: datetime) -> bool:
+        """Tell whether a trusted CA has signed it, and `doctor` reports that it is about to end."""
+        signed = chain_or_nothing(self.certificate, self.authorities.content)
+        return bool(signed) and is_ending(signed[0].not_before, signed[0].not_after, now)
+
     def reissued(self, authority: Authority, now: datetime) -> CertificateEdit:
         """Return the edit that replaces the certificate by a new one for the same key.
 
         It keeps its subject and its names only if a trusted CA has signed them. It gets the names
         of both ports, because one file may serve both.
         """
-        name = self.member.name
-        organisation: DistinguishedName = ()
+        renewed = None
         hosts = (*self.hosts(Purpose.SERVER), *self.hosts(Purpose.PEER), "localhost", "127.0.0.1")
-        for old in chain_or_nothing(self.certificate, self.authorities.content)[:1]:
-            name, hosts = old.common_name or name, (*old.hosts, *hosts)
-            organisation = tuple(part for part in old.subject if part[0] in ("O", "OU"))
+        if signed := chain_or_nothing(self.certificate, self.authorities.content):
+            renewed, hosts = load_certificates(self.certificate)[0], (*signed[0].hosts, *hosts)
         key = load_key(self.key, source=self.member.path(f"{self.side}key-file"))
         kind = KeyKind.RSA_2048 if isinstance(key, RSAPrivateKey) else KeyKind.ECDSA_P256
         names, addresses = split_hosts(hosts)
-        spec = CertificateSpec("", self.purpose, name, organisation, names, addresses, key=kind)
-        after = with_chain(authority, sign(authority, spec, key.public_key(), now)).decode()
+        spec = CertificateSpec("", self.purpose, self.member.name, (), names, addresses, key=kind)
+        leaf = sign(authority, spec, key.public_key(), now, renewed)
+        after = with_chain(authority, leaf).decode()
         before = self.certificate.decode(errors="replace") or None
         return CertificateEdit(target_of(self.member), self.path, before, after)
 
@@ -156,10 +162,13 @@ class TrustedFile(NamedTuple):
     def has_expired(self, now: datetime) -> bool:
         """Tell whether all its CAs have expired, or the one of the member's own certificate.
 
-        A file that also holds a key is left alone.
+        A bundle may keep the old certificate of a renewed CA. A file that also holds a key is left
+        alone.
         """
         own = self.member.content(self.option.replace("trusted-ca", "cert"))
-        needed = chain_or_nothing(own, self.content)[-1:] or certificates_in(self.member, self.path)
+        issuers = {each.public_key for each in chain_or_nothing(own, self.content)[-1:]}
+        bundle = certificates_in(self.member, self.path)
+        needed = [each for each in bundle if each.public_key in issuers or not issuers]
         is_over = bool(needed) and all(each.not_after <= now for each in needed)
         return is_over and b"PRIVATE" not in self.content
 
@@ -213,6 +222,7 @@ class Renewal(Struct, frozen=True):
     by_kubeadm: tuple[KubeadmEdit, ...] = ()
     given_key: str = ""  # a file on this machine
     beside_keys: tuple[TrustedFile, ...] = ()  # the keys beside these may be used too
+    ending: tuple[MemberLeaf, ...] = ()  # these still work, but would soon cause the next outage
 
     @property
     def is_needed(self) -> bool:
@@ -251,6 +261,8 @@ class Renewal(Struct, frozen=True):
             what = f"{self.given_key or 'The key on the hosts'} is not the key of the members' CA."
             why = f"These certificates cannot be used: {self.files}."
             raise SpecError(what, why=why, remedy=WITH_CA_KEY)
+        for leaf in self.ending:
+            edits += signers.reissued(leaf)
         return [*edits, *self.by_kubeadm]
 
 
@@ -260,15 +272,27 @@ def renewal_of(
     """Find what must be renewed. The leaves on a control plane node are left to kubeadm."""
     options = dict.fromkeys(SIDES.values())
     trusted = (TrustedFile(member, option) for member in members for option in options)
-    files = {(each.member.host, each.path): each for each in trusted if each.path}.values()
+    # Members that share a file each get its edit, because each must restart to read it.
+    files = {(target_of(each.member), each.path): each for each in trusted if each.path}.values()
     expired = tuple(each for each in files if each.has_expired(now))
     beside_keys = tuple(each for each in files if uses_found_keys and each.key_paths())
     if not any(member.manager.owns_members for member in members):
-        return Renewal(tuple(unusable_leaves(members, now)), expired, (), given_key, beside_keys)
+        unusable = tuple(unusable_leaves(members, now))
+        ending = tuple(ending_leaves(members, now))
+        return Renewal(unusable, expired, (), given_key, beside_keys, ending)
     if not uses_found_keys:
         return Renewal()
     on_nodes = tuple(filter(None, (kubeadm_renewal(member, now) for member in members)))
     return Renewal((), expired, on_nodes, given_key, beside_keys)
+
+
+async def require_same_time(members: Sequence[InstalledMember]) -> None:
+    """Raise Refused if the clock of a member's host rules out signing by that of this machine."""
+    for member in members:
+        seconds = int(await member.machine.run("reading its clock", ASK_TIME))
+        clock = datetime.fromtimestamp(seconds, UTC)
+        if refusal := signing_refusal(member.name, member.machine.name, clock, datetime.now(UTC)):
+            raise refusal.error
 
 
 def unusable_leaves(members: Sequence[InstalledMember], now: datetime) -> list[MemberLeaf]:
@@ -280,8 +304,18 @@ def unusable_leaves(members: Sequence[InstalledMember], now: datetime) -> list[M
     servers = [MemberLeaf(member, "") for member in members]
     if 2 * sum(leaf.has_other_issuer for leaf in servers) < len(servers):
         leaves += servers
-    unusable = (leaf for leaf in leaves if leaf.can_be_replaced and not leaf.is_usable(now))
-    return list({(each.member.host, each.path): each for each in unusable}.values())
+    return each_file_once(x for x in leaves if x.can_be_replaced and not x.is_usable(now))
+
+
+def ending_leaves(members: Sequence[InstalledMember], now: datetime) -> list[MemberLeaf]:
+    """Return the members' certificates that still work but end soon, and can be issued again."""
+    leaves = (MemberLeaf(member, side) for side in SIDES for member in members)
+    usable = (leaf for leaf in leaves if leaf.can_be_replaced and leaf.is_usable(now))
+    return each_file_once(leaf for leaf in usable if leaf.ends_soon(now))
+
+
+def each_file_once(leaves: Iterable[MemberLeaf]) -> list[MemberLeaf]:
+    return list({(each.member.host, each.path): each for each in leaves}.values())
 
 
 def kubeadm_renewal(member: InstalledMember, now: datetime) -> KubeadmEdit | None:

@@ -71,7 +71,12 @@ from etcdpilot.workflows.members.in_place import (
     open_installed,
     unfinished_edits,
 )
-from etcdpilot.workflows.repair.foreign.foreign_certificates import WITH_CA_KEY, Renewal, renewal_of
+from etcdpilot.workflows.repair.foreign.foreign_certificates import (
+    WITH_CA_KEY,
+    Renewal,
+    renewal_of,
+    require_same_time,
+)
 from etcdpilot.workflows.repair.foreign.foreign_edits import (
     edits_before_start,
     is_rejoin,
@@ -485,8 +490,11 @@ class ForeignMembers:
     async def would_help(self, repair: Repair) -> bool:
         """Tell whether a trial plan of the repair has steps. Raises the refusal of that plan.
 
-        A repair that cannot be planned beforehand counts as helpful.
+        A repair that cannot be planned beforehand counts as helpful, but a renewal only if the
+        clocks agree.
         """
+        if repair.means is Means.RENEWAL:
+            await require_same_time(self.cluster.config.installed)
         if repair.means is not Means.PLAN:
             return True
         edits = repair.member_edits
