@@ -33,7 +33,7 @@ from etcdpilot.model.edits import (
     ServiceEdit,
     SetAside,
 )
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.facts import Ailment, AilmentKind, Fix
@@ -54,6 +54,7 @@ from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.member_view import MemberView, name_at
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
@@ -404,6 +405,7 @@ class ForeignMembers:
         """
         if repair.means is not Means.RENEWAL:
             return repair.member_edits
+        self.require_no_empty_quorum()
         edits, picture = self.renewal.edits(self.diagnosis.evidence.now), self.picture
         if picture.histories or picture.is_rebuilding or not picture.can_have_quorum:
             return edits
@@ -413,6 +415,28 @@ class ForeignMembers:
             if name_at(target, self.members) in with_data and self.can_make([start]):
                 edits.append(start)
         return edits
+
+    def require_no_empty_quorum(self) -> None:
+        """Raise Refused if a renewal would connect a majority that runs without data.
+
+        A renewal starts nobody, so the gate does not see that it allows an election.
+        """
+        running = (each for each in self.members if each.examination.runs and not each.works)
+        empty = {each.name: each.installed for each in running if each.has_no_write}
+        others = tuple(each.name for each in self.members if not each.has_no_write)
+        if not (others and self.picture.has_majority(lambda member: member.name in empty)):
+            return
+        stops = (
+            Remedy(f"On {member.machine.name}:", member.manager.stop).on(name)
+            for name, member in empty.items()
+            if member
+        )
+        raise Refused(
+            f"{listed(tuple(empty))} run without data, and only their certificates keep them apart.",
+            why=f"After a renewal they would serve an empty cluster, and could overwrite the data of {listed(others)}.",
+            remedy=Remedy("Stop them, then run this again.", *stops),
+            code="I7",
+        )
 
     @property
     def answering(self) -> tuple[str, ...]:

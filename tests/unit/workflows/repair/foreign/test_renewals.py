@@ -16,7 +16,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.pki.certificate_parser import pem, read_certificate
 from etcdpilot.workflows.members import correction_plans
-from etcdpilot.workflows.repair.foreign.foreign_certificates import renewal_of
+from etcdpilot.workflows.repair.foreign.foreign_certificates import Renewal, renewal_of
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
 from lab.generators.broken.certificates import CA, ca_pem, key_of, key_pem, leaf_pem
@@ -24,8 +24,15 @@ from tests.support.redating import redated
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member
 from tests.unit.planning.checks.inputs import inputs
-from tests.unit.start_evidence import one_down, seen
-from tests.unit.workflows.repair.broken_clusters import cluster_of, diagnosed, fault, installed
+from tests.unit.start_evidence import all_down, one_down, seen
+from tests.unit.workflows.repair.broken_clusters import (
+    WIPED,
+    cluster_of,
+    diagnosed,
+    fault,
+    installed,
+    three,
+)
 
 EXPIRED_CA = redated(ca_pem().encode(), key_pem(CA).encode(), -1).decode()
 
@@ -113,3 +120,21 @@ async def test_the_next_start_is_checked_although_the_expired_ca_locks_us_out(
     unanswered = inputs(states="ddd", answers=[None] * 3)
     facts = await correction_plans.describe(running, [edit], unanswered, {}, context)
     assert not facts.correction.was_working and len(facts.obstacles) == obstacles
+
+
+@pytest.mark.parametrize(
+    ("empty", "runs", "is_refused"),
+    [(2, True, True), (2, False, False), (1, True, False), (3, True, False)],
+    ids=["a majority", "it is stopped", "a minority", "a new cluster"],
+)
+def test_a_renewal_does_not_connect_a_majority_without_data(monkeypatch, empty, runs, is_refused):
+    monkeypatch.setattr(Renewal, "edits", lambda *_: [])
+    starts = (seen(x, data=WIPED if x <= empty else None, runs=runs) for x in (1, 2, 3))
+    evidence = all_down(*starts, installed=three())
+    platform = ForeignMembers(cluster_of(evidence), diagnosed(evidence, fault()), Attempts())
+    renewal = Repair(fault(), Remedy(), means=Means.RENEWAL)
+    if is_refused:
+        with pytest.raises(Refused, match="m1 and m2 run without data"):
+            platform.edits_of(renewal)
+    else:
+        assert platform.edits_of(renewal) == []
