@@ -34,10 +34,10 @@ RESTART_TOGETHER = (
     "end, and a client can connect again only once it has the new CA certificate."
 )
 RESTART_LATER = (
-    "Until its restart, {} keeps the expired CA. Renew that on the other hosts too, then restart all "
-    "members together."
+    "{} keeps the expired CA until its next start. The other hosts need the renewal too, and "
+    "no member can restart alone."
 )
-STOP_FIRST = "To restart it anyway, stop it first. Its clients then lose their open connections."
+STOP_FIRST = instruct("To restart it anyway, stop it first.", Act.STOP)
 WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
 
 

@@ -434,7 +434,7 @@ class ForeignMembers:
         raise Refused(
             f"{listed(tuple(empty))} run without data, and only their certificates keep them apart.",
             why=f"After a renewal they would serve an empty cluster, and could overwrite the data of {listed(others)}.",
-            remedy=Remedy("Stop them, then run this again.", *stops),
+            remedy=Remedy("They must be stopped first.", *stops, "Then run this again."),
             code="I7",
         )
 
