@@ -32,8 +32,11 @@ SECRETS = {
     "AWS_SECRET_ACCESS_KEY": SECRET,
     "ETCDPILOT_CA_PASSPHRASE": "long enough",
 }
-SEND_FORM = """async ({form}) => {
+# In one script, because the page's next update may remove the button.
+SEND_AND_PRESS = """async (button) => {
+    const {form} = button;
     await fetch(form.action, {method: "POST", body: new URLSearchParams(new FormData(form))});
+    button.click();
 }"""
 
 
@@ -94,8 +97,9 @@ def follow(page, name):
 def press_twice(page, name):
     """Send the form of a button, and then press it, as a slow double click does."""
     button = page.get_by_role("button", name=name)
-    button.evaluate(SEND_FORM)
-    button.click()
+    expect(button).to_be_visible()
+    with page.expect_navigation():
+        button.evaluate(SEND_AND_PRESS)
 
 
 def expect_text(page, text):
@@ -106,6 +110,7 @@ def expect_text(page, text):
 
 def test_the_pages_of_the_login_have_a_style(server, page):
     cookies = page.context.cookies()
+    page.goto("about:blank")  # an open page would go to the login by itself
     page.context.clear_cookies()
     try:
         visit(page, server, "")
