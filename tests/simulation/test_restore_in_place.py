@@ -1,9 +1,11 @@
 """`restore --host` and `undo --host`, for members of somebody else's units."""
 
 import re
+from unittest import mock
 
 import pytest
 
+from etcdpilot.workflows.repair import restore_in_place
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import ALL_HOSTS, HOSTS
 
@@ -86,6 +88,39 @@ def test_an_interrupted_restore_is_finished_once(user, again):
     typed(user, f"{again} --yes")
     assert not has_key(user) and len(user.world.promises.clusters) == 2
     assert "Nothing to do" in typed(user, "restore --yes")
+
+
+def test_a_restore_that_has_only_stopped_the_members_is_not_called_finished(user):
+    typed(user, "restore before.db --yes", KILLED, killed_at=lambda: not user.world.processes)
+    assert "etcdpilot restore FILE" in typed(user, "restore --yes", 3)
+
+
+def test_a_restore_that_is_called_off_is_not_called_verified(user):
+    def is_one_blocked():
+        return any(user.world.machines[host].blocked for host in HOSTS[:3])
+
+    typed(user, "restore before.db --yes", KILLED, killed_at=is_one_blocked)
+    for host in HOSTS[:3]:
+        user.world.power_off(user.world.machines[host])
+        user.world.boot(user.world.machines[host])
+    user.world.settle()
+    assert "Nothing was restored" in typed(user, "restore --yes", 3) and has_key(user)
+
+
+def test_a_restore_that_was_stopped_during_its_check_is_not_made_twice(user):
+    with mock.patch.object(restore_in_place, "prove", side_effect=KeyboardInterrupt):
+        typed(user, "restore before.db --yes", 130)
+    assert user.type(f"kv put {KEY.decode()} 2").code == 0
+
+    assert "restored and verified" in typed(user, "restore before.db --yes") and has_key(user)
+    typed(user, "restore before.db --yes")
+    assert not has_key(user)
+
+
+def test_the_offer_of_a_kept_copy_selects_the_same_hosts(user):
+    typed(user, "restore before.db --yes")
+    offers = re.findall(r"etcdpilot restore .*aside.*", typed(user, "restore before.db --yes"))
+    assert offers and all("--host" in line for line in offers)
 
 
 def test_repair_still_goes_back_to_a_kept_copy_but_only_with_consent(user):

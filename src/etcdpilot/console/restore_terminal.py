@@ -6,8 +6,10 @@ import time
 from collections.abc import Collection
 from contextlib import AbstractAsyncContextManager
 from copy import replace
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain
+
+import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.console.changing.changes import format_for
@@ -51,6 +53,7 @@ class RestoreTerminal(RepairTerminal):
     meant: str | None = None  # the value of --yes-i-mean
     held_loss: LossReport | None = None  # until it can stand directly above the question
     is_agreed: bool = False
+    context: click.Context = field(default_factory=click.get_current_context)
 
     def restore(self, *, shows_details: bool) -> None:
         """Restore the selected cluster or directory, and sum it up.
@@ -132,8 +135,13 @@ class RestoreTerminal(RepairTerminal):
         return self.printer
 
     def confirm(self, plan: Plan) -> None:
-        """Ask the question of a restore. On other machines, the user types which one is meant."""
-        self.print_held_loss()
+        """Ask the question of a restore. On other machines, the user types which one is meant.
+
+        An answer about an interrupted rebuild does not cover the loss of a restore after it.
+        """
+        shows_loss = self.held_loss is not None
+        with self.context.scope(cleanup=False):  # this thread has none, and advice needs --host
+            self.print_held_loss()
         self.screen.close_gap()
         source, asked = label_of(self.source or "the interrupted restore"), self.call.external
         names = (asked.pods.name,) if asked.pods.pods else asked.hosts.hosts
@@ -151,7 +159,7 @@ class RestoreTerminal(RepairTerminal):
             confirm_typed(names[0], f"`{names[0]}`", self.meant, question, refusal)
         elif not self.call.yes:
             confirm(f"Restore {self.data_dir or place} from {source}?")
-        self.is_agreed = True
+        self.is_agreed |= shows_loss
 
     def show_summary(self, report: RepairReport) -> None:
         """Print how the restore has ended, then its way back, and last what is left to do."""

@@ -1,7 +1,9 @@
 """Describes the new data of a member, and how far it has replaced the old data."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Self
 
 from msgspec import Struct
 
@@ -10,6 +12,25 @@ from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.cluster import Automatic, Source
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
 from etcdpilot.model.state.written_cluster import WrittenCluster
+
+
+class DataOrigin(Struct, frozen=True):
+    """Says what a rebuild in place has staged. It stands in the mark, for any machine to read."""
+
+    name: str  # of the backup, or of the member
+    sha256: str = ""  # of the backup, if the data is exactly that
+
+    def as_mark(self, first_word: str) -> str:
+        name = self.name.encode(errors="surrogateescape")
+        return f"{first_word} {self.sha256} {name.hex()}"
+
+    @classmethod
+    def in_mark(cls, mark: str) -> Self | None:
+        """Return None if the mark is only a stamp, as those of earlier releases are."""
+        match = re.fullmatch(r"\S+ (\w*) ((?:[0-9a-f]{2})*)", mark)
+        if match is None:
+            return None
+        return cls(bytes.fromhex(match[2]).decode(errors="surrogateescape"), match[1])
 
 
 class NewMemberData(Struct, frozen=True):

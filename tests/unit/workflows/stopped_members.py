@@ -25,7 +25,7 @@ def request(field, *values):
     return message(1) + varint(field << 3 | 2) + varint(len(content)) + content
 
 
-def stopped_member(folder, name, term, requests):
+def stopped_member(folder, name, term, requests, cluster_id=1):
     """Write the files of a founder, whose requests are only in its WAL."""
     data = folder / name
     for each in ("snap", "wal"):
@@ -43,7 +43,7 @@ def stopped_member(folder, name, term, requests):
     entries += [message(0, term, index, each) for index, each in enumerate([b"", *requests], 3)]
     wal = framed(
         (CHECKSUM, b""),
-        (METADATA, message(MEMBERS[name].id, 1)),
+        (METADATA, message(MEMBERS[name].id, cluster_id)),
         (SNAPSHOT, message(0, 0)),
         *((ENTRY, each) for each in entries),
         (STATE, message(term, 1, len(entries))),

@@ -57,15 +57,16 @@ class RepairReport:
     uncompared: str = ""  # why the members' keys were not compared in the last diagnosis
     is_rebuilt_in_place: bool = False
     has_finished_other_rebuild: bool = False  # an interrupted one, from other data than --backup
+    has_called_off_rebuild: bool = False  # an interrupted one
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
     loss: LossReport | None = None  # of its last question or rebuild
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
     given_up: list[GivenUpCopy] = field(default_factory=list)
     way_to: Callable[[GivenUpCopy], WayBack] = by_repair  # for the cluster as it was seen last
     unshown: UnshownCopies | None = None
-    restored_id: str = (
-        ""  # of the cluster that this repair, or a killed one before it, has restored
-    )
+    # Of the cluster that this run, or a killed one before it, has restored. For a restore in place,
+    # its `DataOrigin` follows.
+    restored_id: str = ""
 
     def continue_earlier(self, selection: str) -> None:
         """Take over the copies and the restore of a repair that was killed before its summary."""

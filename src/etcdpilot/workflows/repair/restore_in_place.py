@@ -9,6 +9,7 @@ import time
 from copy import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN, OPTION_NOT_HONOURED
 from etcdpilot.model.errors import Busy, ClusterFailed, Refused, SpecError
@@ -17,6 +18,8 @@ from etcdpilot.model.repair_picture import Cure, HostState, Move
 from etcdpilot.model.reports.depth import Depth
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.staged_data import DataOrigin
+from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.doctor.diagnose import diagnose
@@ -27,11 +30,13 @@ from etcdpilot.workflows.repair.foreign.other_hosts import hosts_read
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+from etcdpilot.workflows.repair.rebuild.in_place import is_origin
 
 MOST_ROUNDS = 4  # to find further hosts, to finish another rebuild, to restore, and one to spare
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 START_SECONDS = 120.0  # for members with a new database
 LONGEST_PAUSE = 3.0
+BEGIN_AGAIN = Remedy("To restore a backup, name it:", Command("restore FILE", again=True))
 
 
 def restore_in_place(run: RepairRun) -> None:
@@ -46,6 +51,12 @@ def restore_in_place(run: RepairRun) -> None:
             repair = asyncio.run(take_next_step(cluster, run))
         if repair is not None and repair.means is Means.MORE_HOSTS:
             continue
+        if run.backup is None and run.report.has_called_off_rebuild:
+            raise Refused(
+                "Nothing was restored: the members have their old data.",
+                remedy=Remedy(BEGIN_AGAIN, "To keep that data, start the other members:", REPAIR),
+                code="REF-011",
+            )
         prove(run)
         if repair is None or run.dry_run or not run.restores:
             return
@@ -58,6 +69,16 @@ async def take_next_step(cluster: Cluster, run: RepairRun) -> Repair | None:
         raise needs_cluster_file(cluster, run)
     platform = await foreign_platform(cluster, await diagnosis_of(cluster), run.attempts, run)
     if run.backup is None and not platform.picture.is_rebuilding:
+        lacks_login = any(each.rule == NO_LOGIN for each in platform.faults)
+        if platform.picture.has_quorum or lacks_login or run.dry_run:  # that reads no volume
+            return None
+        raise Refused(
+            "There is no restore to continue, but the cluster has no quorum.",
+            why="A restore that was interrupted before it blocked the members has replaced no data.",
+            remedy=Remedy(BEGIN_AGAIN, "To go on with the present data:", REPAIR),
+            code="REF-011",
+        )
+    if not platform.picture.is_rebuilding and await resume_proof(platform, run):
         return None
     repair, deadline = step_of_restore(platform, run), time.monotonic() + LOCK_SECONDS
     while True:
@@ -70,6 +91,23 @@ async def take_next_step(cluster: Cluster, run: RepairRun) -> Repair | None:
             await asyncio.sleep(LONGEST_PAUSE)
         else:
             return repair
+
+
+async def resume_proof(platform: ForeignMembers, run: RepairRun) -> bool:
+    """Tell whether this command was interrupted after the start, and if so, prepare its proof.
+
+    A second restore would lose the writes that the members have acknowledged since.
+    """
+    report, statuses = run.report, statuses_of(platform.diagnosis.evidence)
+    origin, cluster_id = DataOrigin.in_mark(report.restored_id), report.restored_id.split(" ")[0]
+    serves_it = {as_hex(each.cluster_id) for each in statuses.values()} == {cluster_id}
+    if not (origin and run.backup and serves_it and await is_origin(origin, run.backup, run)):
+        return False
+    run.user.tell(f"The interrupted {run.verb} has replaced the data. Only its check is left.")
+    report.changes.append("finish the interrupted restore")
+    everyone = platform.picture.names(lambda _: True)
+    report.unverified = dict.fromkeys(everyone, WrittenCluster(cluster_id, 1))
+    return True
 
 
 async def diagnosis_of(cluster: Cluster) -> Diagnosis:
@@ -173,5 +211,6 @@ def prove(run: RepairRun) -> None:
                 f"The data is replaced, but {listed(waiting)} did not come up with it.",
                 remedy=Remedy("Find the cause, and fix it:", REPAIR),
             )
+        run.user.tell(f"waiting for {listed(waiting)}", "… ")
         pause = min(2 * pause, LONGEST_PAUSE)
         asyncio.run(asyncio.sleep(pause))

@@ -1,14 +1,19 @@
 """Which copies are kept ones, and which of them the way back of a repair names."""
 
+import hashlib
+from contextlib import nullcontext
 from copy import replace
 
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.model.reports.given_up import as_sides, given_up_beside
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.way_back import best_of_each_side
+from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.workflows.context.kept_copies import names_kept_copy
-from etcdpilot.workflows.repair.rebuild.in_place import is_same_source
+from etcdpilot.workflows.repair.rebuild.in_place import is_origin, is_same_source
 from tests.unit.data_copies import changed, copies_of, data_copy
 from tests.unit.tables import cases
+from tests.unit.workflows.repair.runs import unattended
 
 
 @cases(
@@ -33,6 +38,24 @@ def test_which_backups_are_kept_copies(name, is_kept):
 )
 def test_which_source_an_interrupted_rebuild_stands_for(begun, named, is_same):
     assert is_same_source(begun, named) is is_same
+
+
+@cases(
+    "name, content, is_same",
+    {
+        "the same file": ("etcd.db", b"monday", True),
+        "a copy of it": ("copy.db", b"monday", True),
+        "it was overwritten": ("etcd.db", b"friday", False),
+        "it is gone": ("etcd.db", None, True),
+    },
+)
+async def test_a_staged_file_is_known_by_its_content(name, content, is_same, tmp_path):
+    staged = DataOrigin(str(tmp_path / "etcd.db"), hashlib.sha256(b"monday").hexdigest())
+    run, file = unattended(), tmp_path / name
+    run.user.open_backup = lambda _: nullcontext(BackupInput(file, name))
+    if content:
+        file.write_bytes(content)
+    assert await is_origin(DataOrigin.in_mark(staged.as_mark("aside-1")), str(file), run) is is_same
 
 
 def stopped(name, cluster_id, index):

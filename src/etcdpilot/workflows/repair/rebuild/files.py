@@ -20,7 +20,7 @@ from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
-from etcdpilot.model.staged_data import NewMemberData, SwapState
+from etcdpilot.model.staged_data import DataOrigin, NewMemberData, SwapState
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
@@ -145,7 +145,9 @@ async def keep_deleted_files(members: Members, kept: list[tuple[str, str]]) -> N
     await gather_all(*map(rescue, with_logs))
 
 
-async def stage(new: NewCluster, token: str, disks: Disks, states: States) -> str:
+async def stage(
+    new: NewCluster, token: str, origin: DataOrigin, disks: Disks, states: States
+) -> str:
     """Write the new database and WALs beside each member's old data, and return their stamp.
 
     The cluster and its members get new IDs from the `token`, which keep members with old data out.
@@ -160,7 +162,8 @@ async def stage(new: NewCluster, token: str, disks: Disks, states: States) -> st
     await clear_begun(disks.members, states)
     await disks.require_room(new.database)  # it, or the disks, may have changed since the plan
     release = Version(*new.line, 0) if new.line else None
-    data = NewMemberData("", new.peer_urls, token, source, 0, stamp, stamp, record, release)
+    mark = origin.as_mark(stamp)
+    data = NewMemberData("", new.peer_urls, token, source, 0, mark, stamp, record, release)
     await stage_all(disks.members, {name: replace(data, name=name) for name in disks.members})
     new.database.unlink()
     return stamp

@@ -3,12 +3,15 @@
 import asyncio
 import posixpath
 from contextlib import AsyncExitStack, suppress
+from pathlib import Path
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.files.user_files import digest_of
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.kept_copies import is_kept_name
+from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.planning.commands.rebuild import (
     RebuildInput,
     States,
@@ -49,15 +52,16 @@ async def rebuild_in_place(
                 "The interrupted rebuild is called off: members of the old cluster are back."
             )
             if await executor.agree(plan, None):
-                await executor.follow(plan)
+                run.report.has_called_off_rebuild = await executor.follow(plan)
             return None
         if plan := finishing_plan(seen):
-            refuse_other_choice(run, state)
+            await refuse_other_choice(run, state, steps.staged)
             is_done = await executor.agree(plan, chooser.clearance) and await executor.follow(plan)
         else:
             is_done = await rebuild_anew(seen, steps, executor)
         if not is_done:
             return steps.choice if run.dry_run else None
+        note_until_proof(run, steps.staged)
         await files.clear(site.members, steps.staged)
 
     run.restores &= steps.choice is None and is_other_than_backup(run)
@@ -113,23 +117,44 @@ async def rebuild_anew(seen: RebuildInput, steps: RebuildSteps, executor: FileEx
         raise
 
 
-def refuse_other_choice(run: RepairRun, state: LockedState) -> None:
+def note_until_proof(run: RepairRun, staged: States) -> None:
+    """Note what a restore has written. Until its summary, the same command only proves that."""
+    swap = next(iter(staged.values()))
+    if run.verb != "repair" and swap.written and (origin := DataOrigin.in_mark(swap.mark)):
+        run.report.note_restore(origin.as_mark(swap.written.cluster_id))
+
+
+async def refuse_other_choice(run: RepairRun, state: LockedState, staged: States) -> None:
     """Refuse a --member that differs from the choice of the interrupted rebuild.
 
     A --backup that differs cannot be used before that rebuild is finished.
     """
     if run.backup:
-        begun = interrupted_source(state)
+        begun = DataOrigin.in_mark(next(iter(staged.values())).mark)
+        if begun is None and (recorded := interrupted_source(state)) is not None:
+            begun = DataOrigin(recorded)
         if begun is None:
             doubt = "The interrupted rebuild is finished with the data that it has chosen."
             run.user.tell(f"{doubt} If that is not {run.backup}, run this again afterwards.")
-        elif not is_same_source(begun, run.backup):
+        elif not await is_origin(begun, run.backup, run):
             run.report.has_finished_other_rebuild = True
             run.user.tell(f"An interrupted rebuild comes first. It does not use {run.backup}.")
     elif run.named:
         require_same_choice(state, run.named)
         # If it began on another machine, this one has no record of its choice.
         run.user.tell("--member is not used: the interrupted rebuild has chosen its data.")
+
+
+async def is_origin(begun: DataOrigin, backup: str, run: RepairRun) -> bool:
+    """Tell whether the staged data is that of this backup. A file is known by its content.
+
+    It may have been overwritten since, or have another path here. If it is gone, its name decides.
+    """
+    if begun.sha256 and not is_kept_name(backup) and await asyncio.to_thread(Path(backup).exists):
+        with suppress(EtcdpilotError):
+            async with run.user.open_backup(backup) as file:
+                return await asyncio.to_thread(digest_of, file.path) == begun.sha256
+    return is_same_source(begun.name, backup)
 
 
 def is_same_source(one: str, other: str) -> bool:

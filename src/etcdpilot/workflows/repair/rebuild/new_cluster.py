@@ -115,6 +115,38 @@ def peer_urls_of(name: str, entry: StoredMember | None, site: RebuildSite) -> tu
     return entry.peer_urls
 
 
+def require_one_cluster(site: RebuildSite, survivors: SalvagedCopies) -> None:
+    """Refuse to unite members of unrelated clusters, as after a typo in --host.
+
+    Members are related if they share a cluster ID or a peer URL, in their data or their options.
+    That also holds for the sides of a split brain. The pods of a StatefulSet are always related.
+    """
+    if site.rules.stops_together:
+        return
+    ids = {copy.name: copy.cluster_id for copy in survivors.members if copy.cluster_id}
+    groups: dict[tuple[str, ...], set[str]] = {}
+    for name, member in site.members.items():
+        founders = member.place.options.get("initial-cluster", "").split(",")
+        signs = {ids.get(name, ""), *member.place.peer_urls}
+        signs.update(each.partition("=")[2].strip() for each in founders)
+        for entry in survivors.member_list(name):
+            signs.update(entry.peer_urls)
+        signs.discard("")
+        names: tuple[str, ...] = (name,)
+        for related in [each for each in groups if groups[each] & signs]:
+            names, signs = (*related, *names), signs | groups.pop(related)
+        groups[names] = signs
+    clusters = sorted(each for each in groups if not ids.keys().isdisjoint(each))
+    if len(clusters) > 1:
+        places = ([f"{x} on {site.members[x].place.host}" for x in each] for each in clusters)
+        raise Refused(
+            f"These members belong to {len(clusters)} clusters. Nothing was changed.",
+            why="\n".join(f"One has {listed(tuple(sorted(each)))}." for each in places),
+            remedy="Run this again with only the hosts of the cluster that gets the data.",
+            code="REF-012",
+        )
+
+
 def require_wanted_snapshot(
     file: BackupInput, source: RestoreSource, ids: tuple[str, ...], given: Collection[Option]
 ) -> None:

@@ -68,6 +68,7 @@ from etcdpilot.workflows.repair.rebuild.new_cluster import (
     mates_in,
     new_data,
     new_members,
+    require_one_cluster,
     require_wanted_snapshot,
     with_former_members,
 )
@@ -234,6 +235,8 @@ class Chooser:
         request = SalvageRequest(members, terms, stored, tell, self.backup, self.named)
         survivors = await salvage_copies(request)
         self.require_copies(survivors)
+        if run.restores and not self.has_stopped:  # nobody is asked about histories then
+            require_one_cluster(site, survivors)
         return replace(survivors, served={x.name: x.revision or 0 for x in site.answering})
 
     def require_copies(self, survivors: SalvagedCopies) -> None:
@@ -370,7 +373,8 @@ class Chooser:
         if self.run.verb == "repair" or self.kept:
             return [plan_text(tuple(self.site.members), source, self.kept)]
         warning = replacement_warning(source, "The present data is renamed, not deleted.")
-        return [warning, way_to_missing_keys(source)] if self.site.answering else [warning]
+        warnings: list[Advice] = [warning, *map(str, self.decision.v2_lost)]
+        return [*warnings, way_to_missing_keys(source)] if self.site.answering else warnings
 
     def consent_needed(
         self, survivors: SalvagedCopies, left_out: tuple[str, ...]

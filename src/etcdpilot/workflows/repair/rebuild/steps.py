@@ -5,7 +5,7 @@
 
 import secrets
 from collections.abc import Collection
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -18,6 +18,7 @@ from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.staged_data import DataOrigin
 from etcdpilot.model.state.restore_record import identity_of
 from etcdpilot.model.steps.node_steps import StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import (
@@ -118,7 +119,9 @@ class RebuildSteps:
         chooser, choice = self.chooser, self.chosen
         chooser.left_out.begin()  # the timeout of a host that is off passes meanwhile
         states = self.at_stop or self.before
-        self.stamp = await files.stage(choice.new, self.token, chooser.disks, states)
+        digest = choice.new.digest if chooser.decision.takes_file else ""
+        origin = DataOrigin(chooser.source_name, digest)
+        self.stamp = await files.stage(choice.new, self.token, origin, chooser.disks, states)
         has_asked = chooser.has_stopped or bool(self.stopped_first)
         return has_asked or await self.site.is_needed(choice.survivors)
 
@@ -232,14 +235,16 @@ class RebuildSteps:
                     note_place(self.state, name, path)
 
     async def take_back(self) -> None:
-        """Start those that ran, the best one first, and remove the staged files."""
+        """Start those that ran, the best one first, and remove the staged files.
+
+        A host that has failed must not keep the others down.
+        """
         site = self.site
-        try:
-            for name in reversed(self.stopped):
-                await site.supervisor.start(name)
-            await files.clear(site.members, self.before)
-        finally:
-            await site.control_planes.start()
+        async with AsyncExitStack() as stack:  # runs all, the last one first, also after an error
+            stack.push_async_callback(site.control_planes.start)
+            stack.push_async_callback(files.clear, site.members, self.before)
+            for name in self.stopped:
+                stack.push_async_callback(site.supervisor.start, name)
 
 
 def require_untouched(at_stop: States, now: States, stamp: str) -> None:

@@ -13,6 +13,7 @@ import pytest
 from etcdpilot.hosts.data_directory import member_data
 from etcdpilot.hosts.data_directory.member_data import BLOCKER, VACATE
 from etcdpilot.hosts.foreign.this_machine import LocalMachine
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import (
     Busy,
     ClusterFailed,
@@ -33,6 +34,7 @@ from etcdpilot.workflows.repair.foreign import service_supervisor
 from etcdpilot.workflows.repair.foreign.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.rebuild import clients
 from tests.unit.start_evidence import seen
+from tests.unit.workflows import stopped_members
 from tests.unit.workflows.repair.broken_clusters import Host
 from tests.unit.workflows.repair.rebuild_platforms import SERVICES, BrokenSite
 from tests.unit.workflows.repair.runs import asked
@@ -148,6 +150,37 @@ async def test_the_peer_url_at_which_a_member_listens_counts(node, port):
     }
     await node.rebuild(WITHOUT_NEW)
     assert f"http://old:{port}".encode() in node.new_data()
+
+
+async def test_a_host_that_fails_after_the_stop_keeps_no_other_member_down(tmp_path, monkeypatch):
+    site = BrokenSite(SERVICES, tmp_path, monkeypatch)
+    site.after_stop = lambda: setattr(site, "lock", b"free")
+    site.start = AsyncMock(side_effect=[HostFailed("h1", "It is off."), None])
+    with pytest.raises(HostFailed):
+        await site.rebuild()
+    assert sorted(call.args[0] for call in site.start.call_args_list) == ["new", "old"]
+
+
+async def test_a_restore_unites_no_members_of_unrelated_clusters(tmp_path, monkeypatch):
+    site = BrokenSite(SERVICES, tmp_path, monkeypatch, names=("old", "vault"))
+    site.backup = shutil.copy(site.database(), tmp_path / "member.aside-1")
+    stranger = StoredMember(7, "vault", ("http://vault:2380",), (), False)
+    monkeypatch.setattr(stopped_members, "MEMBERS", {"vault": stranger})
+    stopped_member(tmp_path, "vault", 2, [request(4, b"secret", b"1")], cluster_id=2)
+    with pytest.raises(Refused, match="belong to 2 clusters"):
+        await site.rebuild("--rebuild --accept-data-loss --lost new")
+    assert not site.notes
+
+
+async def test_another_machine_sees_which_data_an_interrupted_rebuild_has(node, monkeypatch):
+    kept = shutil.copy(node.database(), node.folder / "member.aside-1")
+    with monkeypatch.context() as patch, pytest.raises(HostFailed):
+        patch.setattr(member_data, "SWAP", "exit 1")
+        await node.rebuild(WITHOUT_NEW)
+    shutil.rmtree(node.folder / "state")
+    node.backup = kept
+    await node.rebuild(WITHOUT_NEW)
+    assert node.run.restores and "comes first" in node.told
 
 
 async def test_a_single_member_needs_the_option_too(node):
