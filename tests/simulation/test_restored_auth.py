@@ -7,6 +7,7 @@ import pytest
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.site import AUTH
 from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.world import raft
 from tests.simulation.story_steps import must
 
 
@@ -141,3 +142,12 @@ def test_root_gets_a_new_password_if_this_machine_has_no_other_way_in(begin):
     assert "With another password: " in must(user, "restore latest")
     assert user.world.leader.store.has_auth
     must(user, "kv put /after 1")
+
+
+def test_members_that_refuse_the_login_are_said_to_accept_writes(begin):
+    user = begin(auth=True, tls="off")
+    leader = user.world.leader
+    root = leader.store.users["root"]._replace(password="changed")
+    raft.replicate(leader, leader.store.next(users=leader.store.users | {"root": root}))
+    result = user.type_literally(("restore", "latest", "--dry-run", *user.site.selection))
+    assert "Clients can still write to etcd-0, etcd-1 and etcd-2" in result.text

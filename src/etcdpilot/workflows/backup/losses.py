@@ -141,6 +141,7 @@ async def loss_by_restore(
     unreadable = sorted(name for name in may_serve if hosts[name].runs_on_deleted_data)
     silent -= set(unreadable)
     await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
+    survey.may_serve |= dict.fromkeys(silent.intersection(inputs.observed.etcd.denying), True)
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
     for name in unreadable:
         survey.add(DataCopy(name, ""), "files deleted or moved")
