@@ -111,7 +111,7 @@ def test_backup_files_are_verified_and_compared_without_a_cluster(cluster: Folde
     sizes = cluster.run("-o", "json", "backup", "show", "second.db", "--sizes").document
     assert {each["prefix"]: each["keys"] for each in sizes} == {"/app/": 4, "/other/": 1}
     changes = cluster.run("backup", "diff", "first.db", "second.db").out.splitlines()
-    assert [line[:8] for line in changes[:-1]] == ["~ /app/1", "+ /other", "- /app/2"]
+    assert [line[:8] for line in changes[:-1]] == ["~ /app/1", "- /app/2", "+ /other"]
     assert cluster.run("backup", "diff", "first.db", "second.db", "--exit-code", code=1).out
     cluster.run("backup", "diff", "first.db", "first.db", "--exit-code")
 
