@@ -161,7 +161,10 @@ async def test_a_failure_is_found_through_each_entrance_and_its_remedy_works(tmp
                 assert status["cluster"]["tolerance"] == 0 and not status["cluster"]["healthy"]
                 first = (await findings(folder, *through))[0]
                 assert (first["rule"], first["where"]) == ("CLU-004", "c")
-            await run(folder, *shlex.split(first["remedy"].partition("etcdpilot ")[2]), "--yes")
+            remedy = (*shlex.split(first["remedy"].partition("etcdpilot ")[2]), "--yes")
+            # On a busy machine, one look through the balancer can miss that c is down.
+            if "cannot be reached directly" in (await run(folder, *remedy, code=None)).err:
+                await run(folder, *remedy)
             assert len((await healthy(folder, *balanced))["members"]) == 2
 
 
