@@ -54,6 +54,7 @@ from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.member_view import MemberView, name_at
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.routes import distinct_url
@@ -405,7 +406,7 @@ class ForeignMembers:
         """
         if repair.means is not Means.RENEWAL:
             return repair.member_edits
-        self.require_no_empty_quorum()
+        self.require_harmless_election()
         edits, picture = self.renewal.edits(self.diagnosis.evidence.now), self.picture
         if picture.histories or picture.is_rebuilding or not picture.can_have_quorum:
             return edits
@@ -416,24 +417,34 @@ class ForeignMembers:
                 edits.append(start)
         return edits
 
-    def require_no_empty_quorum(self) -> None:
-        """Raise Refused if a renewal would connect a majority that runs without data.
+    def require_harmless_election(self) -> None:
+        """Raise Refused if a renewal would connect members that could overwrite better data.
 
         A renewal starts nobody, so the gate does not see that it allows an election.
         """
-        running = (each for each in self.members if each.examination.runs and not each.works)
-        empty = {each.name: each.installed for each in running if each.has_no_write}
+        running = [each for each in self.members if each.examination.runs and not each.works]
+        behind = [each.name for each in running if each.has_no_write]
         others = tuple(each.name for each in self.members if not each.has_no_write)
-        if not (others and self.picture.has_majority(lambda member: member.name in empty)):
+        lack = "without data"
+        if not (others and self.picture.has_majority(lambda member: member.name in behind)):
+            copies = self.diagnosis.evidence.copies
+            if any(each.leader for each in copies):
+                return
+            endangered = [each for each in copies if copies.fate(each) is Relation.DIFFERS]
+            lacking = {name for each in endangered for name in copies.of(each).missing_in}
+            behind = [each.name for each in running if each.name in lacking]
+            others, lack = tuple(each.name for each in endangered), "without some writes"
+        if not behind:
             return
         stops = (
-            Remedy(f"On {member.machine.name}:", member.manager.stop).on(name)
-            for name, member in empty.items()
-            if member
+            Remedy(f"On {each.installed.machine.name}:", each.installed.manager.stop).on(each.name)
+            for each in running
+            if each.name in behind and each.installed
         )
+        runs = "run" if len(behind) > 1 else "runs"
         raise Refused(
-            f"{listed(tuple(empty))} run without data, and only their certificates keep them apart.",
-            why=f"After a renewal they would serve an empty cluster, and could overwrite the data of {listed(others)}.",
+            f"{listed(tuple(behind))} {runs} {lack}, and only the certificates keep the members apart.",
+            why=f"After a renewal, an election could overwrite the data of {listed(others)}.",
             remedy=Remedy("They must be stopped first.", *stops, "Then run this again."),
             code="I7",
         )

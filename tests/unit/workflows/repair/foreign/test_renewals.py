@@ -14,6 +14,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import CertificateEdit
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import Means, Repair
+from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.pki.certificate_parser import pem, read_certificate
 from etcdpilot.workflows.members import correction_plans
 from etcdpilot.workflows.repair.foreign.foreign_certificates import Renewal, renewal_of
@@ -21,6 +22,7 @@ from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
 from lab.generators.broken.certificates import CA, ca_pem, key_of, key_pem, leaf_pem
 from tests.support.redating import redated
+from tests.unit.data_copies import copies_of, data_copy
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member
 from tests.unit.planning.checks.inputs import inputs
@@ -135,6 +137,29 @@ def test_a_renewal_does_not_connect_a_majority_without_data(monkeypatch, empty, 
     renewal = Repair(fault(), Remedy(), means=Means.RENEWAL)
     if is_refused:
         with pytest.raises(Refused, match="m1 and m2 run without data"):
+            platform.edits_of(renewal)
+    else:
+        assert platform.edits_of(renewal) == []
+
+
+@pytest.mark.parametrize(
+    ("fate", "runs", "is_refused"),
+    [
+        (Relation.DIFFERS, True, True),
+        (Relation.DIFFERS, False, False),
+        (Relation.CONTAINS, True, False),
+    ],
+    ids=["older disks", "they are stopped", "only behind"],
+)
+def test_a_renewal_does_not_connect_a_majority_with_older_data(monkeypatch, fate, runs, is_refused):
+    monkeypatch.setattr(Renewal, "edits", lambda *_: [])
+    newest = data_copy("m3", "c1", fate=fate, missing_in=frozenset({"m1", "m2"}))
+    copies = copies_of(data_copy("m1", "c1"), data_copy("m2", "c1"), newest)
+    evidence = all_down(*(seen(x, runs=runs) for x in (1, 2, 3)), installed=three(), copies=copies)
+    platform = ForeignMembers(cluster_of(evidence), diagnosed(evidence, fault()), Attempts())
+    renewal = Repair(fault(), Remedy(), means=Means.RENEWAL)
+    if is_refused:
+        with pytest.raises(Refused, match="m1 and m2 run without some writes"):
             platform.edits_of(renewal)
     else:
         assert platform.edits_of(renewal) == []
