@@ -423,31 +423,18 @@ class ForeignMembers:
         A renewal starts nobody, so the gate does not see that it allows an election.
         """
         running = [each for each in self.members if each.examination.runs and not each.works]
-        behind = [each.name for each in running if each.has_no_write]
-        others = tuple(each.name for each in self.members if not each.has_no_write)
-        lack = "without data"
-        if not (others and self.picture.has_majority(lambda member: member.name in behind)):
-            copies = self.diagnosis.evidence.copies
-            if any(each.leader for each in copies):
-                return
-            endangered = [each for each in copies if copies.fate(each) is Relation.DIFFERS]
-            lacking = {name for each in endangered for name in copies.of(each).missing_in}
-            behind = [each.name for each in running if each.name in lacking]
-            others, lack = tuple(each.name for each in endangered), "without some writes"
-        if not behind:
+        empty = {each.name: each for each in running if each.has_no_write}
+        with_data = tuple(each.name for each in self.members if not each.has_no_write)
+        if with_data and self.picture.has_majority(lambda member: member.name in empty):
+            raise harmful_election(list(empty.values()), "without data", with_data)
+
+        copies = self.diagnosis.evidence.copies
+        if any(each.leader for each in copies):
             return
-        stops = (
-            Remedy(f"On {each.installed.machine.name}:", each.installed.manager.stop).on(each.name)
-            for each in running
-            if each.name in behind and each.installed
-        )
-        runs = "run" if len(behind) > 1 else "runs"
-        raise Refused(
-            f"{listed(tuple(behind))} {runs} {lack}, and only the certificates keep the members apart.",
-            why=f"After a renewal, an election could overwrite the data of {listed(others)}.",
-            remedy=Remedy("They must be stopped first.", *stops, "Then run this again."),
-            code="I7",
-        )
+        endangered = [each for each in copies if copies.fate(each) is Relation.DIFFERS]
+        lacking = {name for each in endangered for name in copies.of(each).missing_in}
+        if behind := [each for each in running if each.name in lacking]:
+            raise harmful_election(behind, "without some writes", tuple(x.name for x in endangered))
 
     @property
     def answering(self) -> tuple[str, ...]:
@@ -601,3 +588,19 @@ def is_ours(config: ClientConfig) -> bool:
         if any("etcdpilot.json" in member.machine.names(each) for each in folders):
             return True
     return False
+
+
+def harmful_election(behind: list[MemberView], lack: str, endangered: tuple[str, ...]) -> Refused:
+    """Build the refusal of a renewal, after which the members `behind` could elect a leader."""
+    stops = (
+        Remedy(f"On {each.installed.machine.name}:", each.installed.manager.stop).on(each.name)
+        for each in behind
+        if each.installed
+    )
+    names, runs = listed(tuple(each.name for each in behind)), "run" if len(behind) > 1 else "runs"
+    return Refused(
+        f"{names} {runs} {lack}, and only the certificates keep the members apart.",
+        why=f"After a renewal, an election could overwrite the data of {listed(endangered)}.",
+        remedy=Remedy("They must be stopped first.", *stops, "Then run this again."),
+        code="I7",
+    )
