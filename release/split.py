@@ -1,7 +1,7 @@
 """Splits the wheel of etcdpilot into two: `python release/split.py dist`.
 
 `etcdpilot-client` gets the client and what it needs. `etcdpilot` keeps the rest, and requires the
-client of the same version. See docs/decisions/implementation.md.
+client of the same version. See decisions/implementation.md.
 """
 
 from __future__ import annotations

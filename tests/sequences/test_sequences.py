@@ -1,5 +1,5 @@
 """Runs a few short sequences of commands and faults. `make faults` runs many random ones. See
-docs/contributing/long-tests.md.
+contributing/long-tests.md.
 
 Every file in `found/` is a sequence that once broke a promise, named after what must hold. They run
 with ETCDPILOT_LONG=1.

@@ -14,6 +14,7 @@ from pathlib import Path
 from lab.support.paths import ROOT
 
 DOCS = ROOT / "docs"
+CONTRIBUTORS_PAGES = sorted([*ROOT.glob("contributing/*.md"), *ROOT.glob("decisions/*.md")])
 PAGES_WITHOUT_HOSTS = ("recover/doctor", "operate/upkeep")  # their commands need only one machine
 PAGES_ON_HOSTS = (  # in an order in which their commands work on one cluster
     "deploy/hosts",

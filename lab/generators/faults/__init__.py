@@ -2,5 +2,5 @@
 
 `operations.py` lists the changes, `faults.py` the faults. `running.py` carries out one run, and
 `judging.py` checks the rules that hold after every run. `command.py` is the command
-`lab/bin/faults`. For an overview, see docs/contributing/long-tests.md.
+`lab/bin/faults`. For an overview, see contributing/long-tests.md.
 """

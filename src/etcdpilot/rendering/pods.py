@@ -1,4 +1,4 @@
-"""The objects of members in Kubernetes. docs/decisions/pods.md has the reasons.
+"""The objects of members in Kubernetes. decisions/pods.md has the reasons.
 
 A member has files like one on a host, so the planner compares them in the same way. They are kept
 in its ConfigMap and its Secret. Its StatefulSet is made from them when it starts.

@@ -10,6 +10,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.console.groups import spelling_of
 from etcdpilot.model.selection import Selection
 from lab.support.paths import ROOT
+from tests.support.command_blocks import CONTRIBUTORS_PAGES
 from tests.support.commands_by_output import every_command
 from tests.unit.project import command_parser
 from tests.unit.project.documented_commands import commands_in
@@ -175,7 +176,7 @@ def test_advice_uses_the_spellings_of_the_help():
 
 
 def test_the_manual_uses_the_spellings_of_the_help():
-    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *CONTRIBUTORS_PAGES]
     found = {
         (page.name, line): list(former_spellings(line.split()))
         for page in pages

@@ -33,14 +33,14 @@ from etcdpilot.model import errors
 from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.spec.resources import ResourceName
 from lab.support.paths import ROOT
-from tests.support.command_blocks import blocks_of, headings_in, sections_of
+from tests.support.command_blocks import CONTRIBUTORS_PAGES, blocks_of, headings_in, sections_of
 from tests.unit.project.command_parser import problem
 from tests.unit.project.documented_commands import commands_in
 
 SOURCE = Path(etcdpilot.__file__).parent
 GENERATED = [ROOT / "docs/reference" / name for name in PAGE_WRITERS]
-PAGES = [*ROOT.glob("*.md"), *sorted(set((ROOT / "docs").rglob("*.md")) - set(GENERATED))]
-FOR_USERS = [page for page in PAGES if page.parent.name not in ("contributing", "decisions")]
+FOR_USERS = [*ROOT.glob("*.md"), *sorted(set((ROOT / "docs").rglob("*.md")) - set(GENERATED))]
+PAGES = [*FOR_USERS, *CONTRIBUTORS_PAGES]
 
 
 def page_id(page: Path) -> str:
@@ -71,11 +71,13 @@ def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     assert dead == []
 
 
-def test_every_page_that_the_code_names_exists() -> None:
-    files = [ROOT / "lab/README.md"]
+def test_every_page_that_the_code_or_the_manual_names_exists() -> None:
+    """The site has only the manual. So that names the pages for contributors, without a link."""
+    files = [ROOT / "lab/README.md", *PAGES]
     for folder in ("src", "tests", "lab", "bench", "release"):
         files += (ROOT / folder).rglob("*.py")
-    named = {name for path in files for name in re.findall(r"docs/[\w/-]+\.md", path.read_text())}
+    page = re.compile(r"(?:docs|contributing|decisions)/[\w/-]+\.md")
+    named = {name for path in files for name in page.findall(path.read_text())}
     assert named and [name for name in named if not (ROOT / name).exists()] == []
 
 
@@ -85,6 +87,12 @@ def test_the_index_and_the_sidebar_have_every_page() -> None:
     pages = [f"{page.parent.name}/{page.stem}" for page in (ROOT / "docs").glob("*/*.md")]
     assert pages and [page for page in pages if page not in sidebar] == []
     assert [page for page in pages if f"]({page}.md)" not in index] == []
+
+
+def test_the_guide_for_contributors_links_to_each_of_their_pages() -> None:
+    guide = (ROOT / "CONTRIBUTING.md").read_text()
+    pages = [page_id(page) for page in CONTRIBUTORS_PAGES]
+    assert pages and [page for page in pages if f"]({page})" not in guide] == []
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if page.parent != ROOT], ids=page_id)
@@ -240,14 +248,14 @@ def test_every_code_in_a_message_is_explained() -> None:
     assert explained == [name for name, each in EXPLANATIONS.items() if each.todo]
 
 
-@pytest.mark.parametrize("page", ["reference/promises.md", "contributing/promises.md"])
+@pytest.mark.parametrize("page", ["docs/reference/promises.md", "contributing/promises.md"])
 def test_every_promise_is_documented(page: str) -> None:
-    assert set(re.findall(r"\bI\d+\b", (ROOT / "docs" / page).read_text())) == set(PROMISES)
+    assert set(re.findall(r"\bI\d+\b", (ROOT / page).read_text())) == set(PROMISES)
 
 
 def test_every_test_that_checks_a_promise_exists() -> None:
     tests = "\n".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
-    named = re.findall(r"`(test_\w+)`", (ROOT / "docs/contributing/promises.md").read_text())
+    named = re.findall(r"`(test_\w+)`", (ROOT / "contributing/promises.md").read_text())
     assert named and [name for name in named if f"def {name}(" not in tests] == []
 
 

@@ -11,6 +11,7 @@ import pytest
 from lab.support.paths import ROOT
 from tests.local.outages import OUTAGES
 from tests.support.command_blocks import (
+    CONTRIBUTORS_PAGES,
     DOCS,
     PAGES_ON_HOSTS,
     PAGES_WITHOUT_HOSTS,
@@ -94,6 +95,7 @@ def test_the_sections_that_are_typed_have_commands() -> None:
 
 def test_no_page_with_commands_is_left_out() -> None:
     """The last three pages have tests of their own."""
-    pages = {f"{x.parent.name}/{x.stem}" for x in DOCS.rglob("*.md") if any(blocks_of(x))}
+    files = [*DOCS.rglob("*.md"), *CONTRIBUTORS_PAGES]
+    pages = {f"{x.parent.name}/{x.stem}" for x in files if any(blocks_of(x))}
     typed = {*PAGES_ON_HOSTS, *PAGES_WITHOUT_HOSTS}
     assert pages == {*typed, "recover/outage", "start/installation", "start/tutorial"}

@@ -6,6 +6,7 @@ import re
 import pytest
 
 from lab.support.paths import ROOT
+from tests.support.command_blocks import CONTRIBUTORS_PAGES
 from tests.unit.project.command_parser import SOURCE, modules
 
 # What an operator would not say, and what to write. These are also refused in the docs.
@@ -108,6 +109,7 @@ def test_messages_help_dashboard_and_docs_are_in_the_words_of_an_operator():
     texts = {x: " | ".join(sentences_in(y)) for x, y in modules().items() if x not in NO_MESSAGES}
     files = [path for kind in ("toml", "txt", "js") for path in SOURCE.rglob(f"*.{kind}")]
     files += [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("docs/images/*.svg")]
+    files += CONTRIBUTORS_PAGES
     texts |= {str(path): path.read_text() for path in files}
     assert {path: phrases for path, text in texts.items() if (phrases := phrases_in(text))} == {}
 
