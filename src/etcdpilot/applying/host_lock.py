@@ -38,7 +38,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
 from etcdpilot.model.state.locks import (
-    LOOK_FIRST,
+    CONTINUE,
     STOPPED,
     Free,
     HeldBy,
@@ -424,9 +424,9 @@ def suspended(seconds: float, holders: list[Holder], *, nobody: bool) -> LockLos
         return LockLost(
             STOPPED,
             why=why,
-            remedy="Run the same command again: it continues from the current state.",
+            remedy=CONTINUE,
         )
-    return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
+    return LockLost(STOPPED, why=why, remedy=CONTINUE)
 
 
 def taken(holders: list[Holder], free: list[str]) -> LockLost:
@@ -434,7 +434,7 @@ def taken(holders: list[Holder], free: list[str]) -> LockLost:
         why = f"Another etcdpilot has taken over: {holders[0].owner}."
     else:
         why = f"The hosts of {', '.join(free)} are unlocked: they restarted, or another etcdpilot took over and finished."
-    return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
+    return LockLost(STOPPED, why=why, remedy=CONTINUE)
 
 
 def unconfirmed(silent: list[str]) -> LockLost:

@@ -325,6 +325,11 @@ def first_repair(advice: Advice) -> Command | None:
     return Command(words=first.words) if first and first.verb in (*PURPOSES, "repair") else None
 
 
+def unless_circular(advice: Advice, otherwise: Advice) -> Remedy:
+    """Choose for a reader who is running `repair`: the advice, if it leads anywhere else."""
+    return Remedy(advice if advice and first_repair(advice) != REPAIR else otherwise)
+
+
 def repairs_in(advice: Advice) -> set[str]:
     """Return the verbs of its commands that change members."""
     return {each.verb for each in Remedy(advice).commands} & {*PURPOSES, "repair"}

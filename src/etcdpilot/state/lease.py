@@ -28,7 +28,7 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.kube.errors import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.spec.pods import GROUP
-from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, Progress, printable
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, Progress, printable
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 from etcdpilot.state.store import busy
 
@@ -209,7 +209,7 @@ class ClusterLease:
         why = f"Somebody has deleted {self.place}, or another etcdpilot took over and finished."
         if found is not None and identity_in(found):
             why = f"Another etcdpilot has taken over: {holder_in(found).owner}."
-        return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
+        return LockLost(STOPPED, why=why, remedy=CONTINUE)
 
     def _write(self, before: LeaseObject | None) -> None:
         sent = (CLOCK.seconds(), time.time())

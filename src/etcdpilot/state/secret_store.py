@@ -23,7 +23,7 @@ from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost
-from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder
 from etcdpilot.state import lease
 from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.lease import ClusterLease
@@ -208,7 +208,7 @@ class RecordSecret:
         raise LockLost(
             STOPPED,
             why=f"Somebody else has deleted or replaced {self.secret}.",
-            remedy=LOOK_FIRST,
+            remedy=CONTINUE,
         )
 
     def _put(self, contents: Contents, writer: str) -> None:

@@ -23,7 +23,7 @@ from pathlib import Path
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost, SpecError
 from etcdpilot.model.reports.shared_state import StateVersion
-from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, printable
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, printable
 from etcdpilot.model.store_errors import StateUnavailable, StoreSilent, WriteConflict
 from etcdpilot.state import lease
 from etcdpilot.state import shared_problems as problems
@@ -310,7 +310,7 @@ class RecordVault:
 
     def _overtaken(self, stored: SharedDocument) -> LockLost:
         why = f"Another command has written {problems.described(stored.version)}."
-        return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
+        return LockLost(STOPPED, why=why, remedy=CONTINUE)
 
 
 def is_unreachable(sight: VaultSight) -> bool:

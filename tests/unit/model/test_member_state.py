@@ -12,7 +12,8 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.spec.cluster import ClientAccess, Roster, RosterEntry
+from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.member_state import DoesNotRead, Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
@@ -119,7 +120,8 @@ def test_members_that_were_not_reached_are_not_said_to_lack_a_leader():
 def refusal_of(step, **unusable):
     states = {"a": MemberState.VOTING} | dict.fromkeys(unusable, MemberState.DOWN)
     before = replace(Membership.from_states(states), standings=(*unusable.items(),), is_proven=True)
-    return step_quorum_refusal(PlannedStep(step, before, step.after(before)))
+    wanted = external_cluster("old", ClientAccess(("http://10.0.0.1:2379",)))
+    return step_quorum_refusal(PlannedStep(step, before, step.after(before)), wanted)
 
 
 def test_a_plan_does_not_count_on_members_that_it_cannot_ask():

@@ -199,7 +199,7 @@ def add_voter(cluster: SimulatedCluster, urls: tuple[str, ...], step: Step) -> N
     cluster.require(cluster.has_quorum(), step)
 
 
-NO_PROOF = ("etcdpilot.planning.checks.proof.step_quorum_refusal", lambda each: None)
+NO_PROOF = ("etcdpilot.planning.checks.proof.step_quorum_refusal", lambda *_: None)
 MUTANTS: dict[str, list[tuple[str, object]]] = {
     "no proof, and the dead do not leave first": [
         NO_PROOF,

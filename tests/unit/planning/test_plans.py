@@ -14,7 +14,8 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.spec.cluster import Subject
+from etcdpilot.model.spec.cluster import ClientAccess, Subject
+from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import DataObservation, EtcdObservation, Process
 from etcdpilot.model.steps.member_steps import MoveLeader, ProbePeer, RemoveMember, StartLearner
@@ -322,7 +323,7 @@ def test_a_change_is_incomplete_while_a_stopped_member_is_on_an_unreachable_host
 def test_a_step_that_would_lose_quorum_is_refused_with_its_number():
     two_of_three = Membership.of(a=MemberState.VOTING, b=MemberState.VOTING, c=MemberState.DOWN)
     (step,) = proof.planned_steps((RestartMember("a", "it was requested"),), two_of_three)
-    refusal = proof.step_quorum_refusal(step)
+    refusal = proof.step_quorum_refusal(step, external_cluster("old", ClientAccess(())))
     assert refusal.invariant == "I2" and "would lose its quorum" in refusal.what
     assert "1 of 3 voters answer, 2 are needed" in refusal.why
 

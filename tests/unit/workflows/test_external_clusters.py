@@ -13,10 +13,8 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.console.selecting.endpoints import ClusterOptions, choose_cluster
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
-from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.rewording import for_external_cluster
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.external import endpoints_of, names_of
@@ -124,12 +122,6 @@ def test_members_with_the_same_name_are_shown_by_id() -> None:
         3: "c",
         4: "4",
     }
-
-
-def test_a_refusal_for_an_external_cluster_suggests_commands_that_work() -> None:
-    assert for_external_cluster(Remedy("Start it:", Command("up"))) == (
-        "Start it:\n    systemctl start etcd    # on their hosts"
-    )
 
 
 EXTERNAL = "name: old\nhosts: {kind: external}\naccess: {endpoints: ['https://10.1.1.1:2379']}\n"

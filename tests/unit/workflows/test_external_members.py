@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from copy import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
 
 from etcdpilot.console.results import external_members
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
@@ -15,6 +17,8 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.spec.managers import Kubeadm, Manager
+from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.membership import membership
@@ -26,6 +30,7 @@ from etcdpilot.planning.commands.external_members import (
     replace_plan,
     with_newcomer,
 )
+from etcdpilot.planning.commands.space import ill_health
 from etcdpilot.rendering.join_instructions import Newcomer, start_instructions
 from etcdpilot.state.records import Identity
 from etcdpilot.workflows.members.external_members import leave, substitute
@@ -98,6 +103,28 @@ def test_no_member_is_added_while_another_is_down() -> None:
 def test_a_learner_is_not_promoted_if_quorum_would_then_depend_on_it() -> None:
     refused = join_plan(inputs("VVDL"), "d", (URLS["d"],)).refusals
     assert [each.invariant for each in refused] == ["I5"]
+
+
+def advice_without_quorum(manager: Manager) -> str:
+    found = inputs("VDD")
+    members = Membership.of(a=MemberState.VOTING, b=MemberState.DOWN, c=MemberState.DOWN)
+    wanted = replace(found.wanted, found_manager=manager)
+    found = replace(found, wanted=wanted, observed=replace(found.observed, membership=members))
+    return str(leave_plan(found, "c").refusals[0].remedy)
+
+
+def test_a_refusal_starts_and_restores_members_in_the_way_of_their_manager() -> None:
+    assert advice_without_quorum(Manager("db")).splitlines()[1::2] == [
+        "    systemctl start db    # on their hosts",
+        "    etcdutl snapshot restore SNAPSHOT    # on the hosts of a new cluster",
+    ]
+    of_kubeadm = advice_without_quorum(Kubeadm())
+    assert "systemctl start kubelet" in of_kubeadm and "etcdpilot adopt HOST…" in of_kubeadm
+
+
+def test_a_learner_in_the_way_is_promoted_or_removed_without_a_cluster_file() -> None:
+    (refused,) = ill_health(inputs("VVVL"))
+    assert refused.remedy.commands == (Command("member promote"), Command("member remove 4"))
 
 
 def test_a_learner_that_never_started_is_not_promoted() -> None:

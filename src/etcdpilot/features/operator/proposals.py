@@ -50,6 +50,7 @@ from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError, StalePlanError
+from etcdpilot.model.facts import LOST_DATA
 from etcdpilot.model.json_values import to_json
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
@@ -345,7 +346,8 @@ async def recover(request: OperatorRequest, cluster: Cluster, gate: ApprovalGate
     try:
         await recover_quorum(cluster, recovery, gate)
     except EtcdpilotError as error:
-        error.advice = await with_newest_data(error.advice, cluster)
+        if error.ailment == LOST_DATA or "no_data" in error.facts:
+            error.advice = await with_newest_data(error.advice, cluster)
         raise
 
 

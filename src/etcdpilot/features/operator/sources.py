@@ -15,7 +15,6 @@ from etcdpilot.features.operator.conditions import timestamp
 from etcdpilot.features.operator.requests import KEPT_CLAIM, RESTORE, OperatorRequest
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.rewording import with_other_words
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -43,8 +42,11 @@ async def newest_restore(cluster: Cluster) -> tuple[str, ...]:
 
 
 async def with_newest_data(advice: Remedy, cluster: Cluster) -> Remedy:
-    """Replace `restore latest` in advice that was given without a look at the store."""
-    return await with_other_words(advice, LATEST, lambda: newest_restore(cluster))
+    """Complete `restore latest` in advice that was given without a look at the store."""
+    newest = await newest_restore(cluster)
+    return advice.replacing(
+        lambda x: replace(x, words=(*newest, *x.words[2:])) if x.words[:2] == LATEST else x
+    )
 
 
 @asynccontextmanager

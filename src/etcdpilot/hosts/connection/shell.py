@@ -23,9 +23,9 @@ from etcdpilot.hosts.connection.running_script import (
 from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, HostLock
 from etcdpilot.hosts.scripts.old_systems import portable
 from etcdpilot.libs.request_log import traced
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import HostFailed, LockLost
-from etcdpilot.model.state.locks import STOPPED, printable
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, printable
 
 CHANNELS = 7  # and one waiting shell; sshd's MaxSessions is 10 by default
 CHANNEL_SECONDS = 5.0  # sshd may still count a channel that has just been closed
@@ -252,4 +252,4 @@ def lock_lost_on(name: str, owner: str) -> LockLost:
         why = f"The host of {name} does not hold it any more: the host has restarted, or another etcdpilot has taken over."
     else:
         why = f"The host of {name} is now locked by another etcdpilot: {printable(owner)}."
-    return LockLost(STOPPED, why=why, remedy=Remedy("See what is left to do:", Command("plan")))
+    return LockLost(STOPPED, why=why, remedy=CONTINUE)

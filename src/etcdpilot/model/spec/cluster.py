@@ -396,6 +396,7 @@ class ClusterSpec:
     file: FileText | None = field(default=None, compare=False, repr=False)
     watch_seconds: float | None = None  # `etcd.watch-after-change`; None: the default
     pending_consumers: tuple[ConsumerSpec, ...] = ()  # listed in the file, but not applied yet
+    found_manager: Manager = PLAIN  # of an external cluster, if its hosts or pods were read
 
     def __post_init__(self) -> None:
         if not self.members:
@@ -429,7 +430,7 @@ class ClusterSpec:
         """Whose commands take the place of those that etcdpilot leaves to it."""
         if self.pods is not None:
             return self.pods.manager
-        return AdoptedKubeadm() if self.kind is HostKind.KUBEADM else PLAIN
+        return AdoptedKubeadm() if self.kind is HostKind.KUBEADM else self.found_manager
 
     @property
     def is_from_resource(self) -> bool:

@@ -8,8 +8,6 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Command, Remedy
-
 PROGRESS = re.compile(r"(\d+)/(\d+) (.+)")
 SINCE = re.compile(r", since (\S+)$")
 
@@ -56,7 +54,7 @@ QUESTION = "If it waits for an answer, answer it there, or press Ctrl-C there."
 STOPPED = (
     "This command has lost its lock on the cluster and has stopped. Nothing was changed after that."
 )
-LOOK_FIRST = Remedy("To see what is left to do:", Command("plan"))
+CONTINUE = "Run the same command again: it continues from the current state."
 
 
 class Holder(Struct, frozen=True):

@@ -5,6 +5,7 @@ The numbers are those of the promises in `model/codes/codes.py`.
 """
 
 from collections.abc import Iterable, Iterator
+from copy import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.facts import LOST_QUORUM
@@ -13,6 +14,8 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.membership import (
     Membership,
@@ -29,11 +32,13 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.adopted import expired_originals, renewing_originals
 
-START_FIRST = Remedy("Start the members that are down first:", Command("up"))
 GET_CLOSER = Remedy(
     "Run this on a machine that reaches the client URL of every member, or pass a separate endpoint "
     "for each member, such as a forwarded port. To see their URLs:",
     Command("member list"),
+)
+RESTORE_ELSEWHERE = Command.shell(
+    "etcdutl snapshot restore SNAPSHOT", remark="# on the hosts of a new cluster"
 )
 # A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
 ROOM_TO_START = 16 * MiB
@@ -85,14 +90,25 @@ def proxy_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
         )
 
 
-def out_of_reach(task: str, membership: Membership) -> Refusal:
+def start_first(wanted: ClusterSpec) -> Remedy:
+    """Advise to start the members that are down, in the way of whoever runs them."""
+    by_hand = replace(wanted.manager.start, remark="# on their hosts")
+    start = Command("up") if wanted.has_hosts else by_hand
+    return Remedy("Start the members that are down first:", start)
+
+
+def out_of_reach(task: str, membership: Membership, manager: Manager) -> Refusal:
     """Build the refusal for a `task` that needs members which we cannot reach directly."""
     names = tuple(membership.out_of_reach)
     quorum = "The cluster has a quorum, but this" if membership.quorum.holds else "This"
+    name_all_hosts = (
+        f"Each member of {manager.name} serves only its own host. Pass the hosts of all members "
+        "with --host, or with --via if the command has that."
+    )
     return Refusal(
         f"Cannot {task} from here: {listed(names)} cannot be reached directly.",
         f"{quorum} needs a connection to each member, to verify that it works.",
-        GET_CLOSER,
+        name_all_hosts if manager.serves_only_its_node else GET_CLOSER,
         "I2",
     )
 
@@ -180,10 +196,11 @@ def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedS
 
 def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """Simulate the steps, and yield a refusal for each one that is unsafe for the quorum."""
-    return filter(None, map(step_quorum_refusal, planned_steps(steps, inputs.observed.membership)))
+    planned = planned_steps(steps, inputs.observed.membership)
+    return filter(None, (step_quorum_refusal(each, inputs.wanted) for each in planned))
 
 
-def step_quorum_refusal(planned: PlannedStep) -> Refusal | None:
+def step_quorum_refusal(planned: PlannedStep, wanted: ClusterSpec) -> Refusal | None:
     """Return the refusal of one step if it is unsafe for the quorum, or None.
 
     The proof counts only on members that are reached directly: only those are asked again before
@@ -193,16 +210,18 @@ def step_quorum_refusal(planned: PlannedStep) -> Refusal | None:
     known = planned.relies_on
     reached = known.directly_reached
     refusal = first_broken_rule(
-        PlannedStep(planned.step, reached, planned.leaves.directly_reached), known
+        PlannedStep(planned.step, reached, planned.leaves.directly_reached), known, wanted
     )
     if not known.out_of_reach or not known.quorum.holds:
         return refusal
     if isinstance(planned.step, RemoveMember) and known.standing_of(planned.step.member).has_failed:
         return None  # the others have a quorum without it, and need no more afterwards
-    return refusal and out_of_reach(planned.step.title, known)
+    return refusal and out_of_reach(planned.step.title, known, wanted.manager)
 
 
-def first_broken_rule(planned: PlannedStep, known: Membership) -> Refusal | None:
+def first_broken_rule(
+    planned: PlannedStep, known: Membership, wanted: ClusterSpec
+) -> Refusal | None:
     """Apply the rules for quorum and learners to one step, and return the first refusal, or None.
 
     A step that is meant to cost the quorum is exempt. `known` is the full membership, from which
@@ -214,10 +233,12 @@ def first_broken_rule(planned: PlannedStep, known: Membership) -> Refusal | None
     if Trait.MAY_COST_QUORUM in planned.step.traits:
         return None  # only asked for explicitly, by the commands whose purpose it is
     if Trait.NEEDS_MAJORITY in planned.step.traits and not before.holds:
+        can_recover = wanted.has_hosts or wanted.manager.owns_members
+        recovery = LOST_QUORUM.command if can_recover else RESTORE_ELSEWHERE
         return Refusal(
             f"Cannot {planned.step.title}: the cluster has no quorum.",
             f"{short_of(known.quorum)}.",
-            Remedy(START_FIRST, "If they are gone for good:", LOST_QUORUM.command),
+            Remedy(start_first(wanted), "If they are gone for good:", recovery),
             "I2",
             ailment=LOST_QUORUM,
         )
@@ -239,7 +260,7 @@ def first_broken_rule(planned: PlannedStep, known: Membership) -> Refusal | None
         return Refusal(
             f"Cannot {planned.step.title}: the cluster would stop if this member failed.",
             f"{after.needed} of {after.voters} voters are needed. Without {planned.step.member}, {before.answering} answer.",
-            START_FIRST,
+            start_first(wanted),
             "I5",
         )
     removed = planned.step.member if isinstance(planned.step, RemoveMember) else ""
@@ -265,7 +286,7 @@ def first_broken_rule(planned: PlannedStep, known: Membership) -> Refusal | None
         return Refusal(
             f"Cannot {planned.step.title}: the cluster would lose its quorum.",
             f"During this step: {short_of(worst)}.",
-            START_FIRST,
+            start_first(wanted),
             "I2",
         )
     if len(planned.leaves.learners) > max(1, len(planned.relies_on.learners)):

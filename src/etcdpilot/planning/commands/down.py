@@ -8,7 +8,7 @@ from etcdpilot.model.steps.steps import StopAndDisable, StopForMaintenance, Stop
 from etcdpilot.planning.checks.adopted import not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import runs_for_another
-from etcdpilot.planning.checks.proof import START_FIRST, short_of
+from etcdpilot.planning.checks.proof import short_of, start_first
 from etcdpilot.planning.checks.stopped import is_started, stopped_members
 from etcdpilot.planning.converge.destroy import not_reached
 from etcdpilot.planning.converge.members import hand_over
@@ -62,6 +62,6 @@ def member_stop_plan(inputs: PlanningInput, name: str) -> Plan:
             "Stopping one member needs a cluster of at least three. To stop the whole cluster:",
             Command("down"),
         )
-        remedy = whole if left.voters < 3 else START_FIRST
+        remedy = whole if left.voters < 3 else start_first(inputs.wanted)
         refusals.append(Refusal(what, f"Without it, {short_of(left)}.", remedy, "I2"))
     return plan_of(inputs, [] if refusals else [*hand_over(name, inputs), stop], refusals)

@@ -65,7 +65,8 @@ def join_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
 
 
 def unreachable_plan(inputs: PlanningInput, task: str) -> Plan:
-    return plan_of(inputs, refusals=[proof.out_of_reach(task, inputs.observed.membership)])
+    refusal = proof.out_of_reach(task, inputs.observed.membership, inputs.wanted.manager)
+    return plan_of(inputs, refusals=[refusal])
 
 
 def unlisted_plan(inputs: PlanningInput, task: str) -> Plan:
@@ -148,12 +149,12 @@ def move_refusals(inputs: PlanningInput, name: str, *, listens_there: bool) -> I
             "I23",
         )
     elif states.out_of_reach and not meanwhile.holds:
-        yield proof.out_of_reach(f"change the address of {name}", states)
+        yield proof.out_of_reach(f"change the address of {name}", states, inputs.wanted.manager)
     elif states.quorum.voters > 2 and not meanwhile.holds:
         yield Refusal(
             f"The address of {name} cannot be changed now: the cluster would lose quorum.",
             f"Until {name} listens there, {proof.short_of(meanwhile)}.",
-            proof.START_FIRST,
+            proof.start_first(inputs.wanted),
             "I2",
         )
 

@@ -6,7 +6,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
-from etcdpilot.planning.checks.proof import out_of_reach
+from etcdpilot.planning.checks.proof import out_of_reach, start_first
 from etcdpilot.planning.converge.members import can_hand_over, leads, successor, voting
 
 
@@ -30,7 +30,7 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
         return plan_of(inputs, [MoveLeader(leader, new)], without=NO_HOST_CHANGES)
     members = inputs.observed.membership
     if members.out_of_reach and (not leader or not new or new in members.out_of_reach):
-        refusals = [out_of_reach("move the leadership", members)]
+        refusals = [out_of_reach("move the leadership", members, inputs.wanted.manager)]
         return plan_of(inputs, refusals=refusals, without=NO_HOST_CHANGES)
     if not leader:
         why = "The cluster has no leader."
@@ -39,7 +39,7 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
     else:
         why = f"{leader} is the only voter that answers."
     if Standing.DOWN in members.unusable.values():
-        remedy = Remedy("Start the members that are down:", Command("up"))
+        remedy = start_first(inputs.wanted)
     else:
         remedy = Remedy("See the state of every member:", Command("status"))
     refusal = Refusal("The leadership cannot be moved.", why, remedy, "I9")

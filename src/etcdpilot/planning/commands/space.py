@@ -181,34 +181,35 @@ def because(status: MemberStatus) -> str:
 def judged(inputs: PlanningInput, steps: Iterable[Step], defragmented: list[str]) -> Plan:
     observed = inputs.observed
     if defragmented:
-        refusals = [*ill_health(observed), *no_room(observed, defragmented)]
+        refusals = [*ill_health(inputs), *no_room(observed, defragmented)]
     else:
-        refusals = list(no_quorum(observed))
+        refusals = list(no_quorum(inputs))
     without: OptOuts = NO_HOST_CHANGES
     if refusals:
         without = {**without, "quorum": "The plan is refused, and the proof would repeat why."}
     return plan_of(inputs, steps, refusals, warnings(observed, defragmented), without=without)
 
 
-def no_quorum(observed: Observation) -> Iterator[Refusal]:
-    quorum = observed.membership.quorum
+def no_quorum(inputs: PlanningInput) -> Iterator[Refusal]:
+    quorum = inputs.observed.membership.quorum
     if not quorum.holds:
         yield Refusal(
             "There is no quorum, so nothing can be written.",
             f"{proof.short_of(quorum)}.",
-            proof.START_FIRST,
+            proof.start_first(inputs.wanted),
             "I2",
         )
 
 
-def ill_health(observed: Observation) -> Iterator[Refusal]:
+def ill_health(inputs: PlanningInput) -> Iterator[Refusal]:
     """Refused if the cluster could not continue without one member."""
     wait = Remedy("To see which member differs, and what to do:", Command("doctor --compare-data"))
-    yield from no_quorum(observed)
+    yield from no_quorum(inputs)
+    observed, wanted = inputs.observed, inputs.wanted
     members = observed.membership
     down = {name: each for name, each in members.unusable.items() if each.has_failed}
     if members.out_of_reach:
-        yield proof.out_of_reach("defragment", members)
+        yield proof.out_of_reach("defragment", members, wanted.manager)
     if down:
         yield Refusal(
             f"Members are not defragmented while another member {next(iter(down.values())).clause}.",
@@ -219,12 +220,14 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
     if learners := [entry for entry in entries if entry.is_learner]:
         names = ", ".join(sorted(observed.membership.learners))
-        remove = Command("ctl -- member remove {}", as_hex(learners[0].id)).doing(
-            Act.REMOVE, on=[as_hex(learners[0].id)]
-        )
-        remedy = Remedy(
-            "Promote it first:", Command("apply"), "If that is not possible, remove it:", remove
-        )
+        learner_id = as_hex(learners[0].id)
+        promote, remove = Command("member promote"), Command("member remove {}", learner_id)
+        if wanted.has_hosts:  # the cluster file goes on listing it
+            promote = Command("apply")
+            remove = Command("ctl -- member remove {}", learner_id).doing(
+                Act.REMOVE, on=[learner_id]
+            )
+        remedy = Remedy("Promote it first:", promote, "If that is not possible, remove it:", remove)
         if not observed.reachable and members.learners - observed.etcd.answers.keys():
             remedy = Remedy("Start it on its host and promote it, or remove it:", remove)
         if observed.etcd.alarms:  # then no member can be promoted

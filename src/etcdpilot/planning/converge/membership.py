@@ -18,7 +18,7 @@ from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.checks.ownership import foreign_cluster_refusals
-from etcdpilot.planning.checks.proof import START_FIRST
+from etcdpilot.planning.checks.proof import start_first
 from etcdpilot.planning.converge.members import out_of_reach, replaces_on_same_host
 from etcdpilot.planning.converge.services import leaving_but_needed
 from etcdpilot.platforms.registry import platform_of
@@ -163,7 +163,7 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         if is_added_by_others(name, inputs):
             remove = Remedy(
                 Command("ctl -- member remove {}", as_hex(entry.id)).doing(Act.REMOVE, on=[name]),
-                "" if inputs.observed.membership.quorum.is_complete else START_FIRST,
+                "" if inputs.observed.membership.quorum.is_complete else start_first(inputs.wanted),
             )
             ailment = None
             if not entry.client_urls and len(inputs.entries) == 2 and not entry.is_learner:

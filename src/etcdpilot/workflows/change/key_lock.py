@@ -27,7 +27,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, Progress
+from etcdpilot.model.state.locks import CONTINUE, STOPPED, Holder, Progress
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members.member_status import ask
@@ -78,7 +78,7 @@ class KeyLock(HeldLock):
             )
             if key is not None and key.lease != self._lease.id:
                 why = f"Another etcdpilot has taken over: {holder_of(key.value).owner}."
-            raise LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
+            raise LockLost(STOPPED, why=why, remedy=CONTINUE)
 
     async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
         """Confirm the lock before a step, and write the step into the key for others to read."""

@@ -15,7 +15,7 @@ from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, lock_st
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import MachineAccess
-from etcdpilot.model.state.locks import HeldBy, Ours
+from etcdpilot.model.state.locks import CONTINUE, HeldBy, Ours
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
 from etcdpilot.state.lock import locked, owner_line
 
@@ -46,8 +46,7 @@ class MachineLocks(HeldLock):
         for machine in self.held:
             output = await machine.run("renewing the lock", RENEW, NAME, self.owner, "")
             if not isinstance(lock_state(output, machine.name), Ours):
-                remedy = "Run the same command again: it continues from the current state."
-                raise LockLost(f"The lock on {machine.name} was lost.", remedy=remedy)
+                raise LockLost(f"The lock on {machine.name} was lost.", remedy=CONTINUE)
 
     async def keep(self) -> None:
         """Renew the locks periodically until cancelled.

@@ -17,10 +17,8 @@ from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.spec.files import FileToWrite
-from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected, hosts_with_trait
 from etcdpilot.planning.checks.guard_files import without_guard_files
-from etcdpilot.planning.commands.external import without_hosts
 from etcdpilot.state.runs import RunRecord
 from etcdpilot.workflows.change import lost_hosts, open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
@@ -180,8 +178,6 @@ async def checked_plan(
         from etcdpilot.workflows.change.preconditions import with_preconditions
 
         plan = await with_preconditions(plan, context)
-    if not context.wanted.has_hosts:
-        plan = without_hosts(plan, manager_of(context.installed))
     return replace(checked, plan=plan)
 
 

@@ -32,7 +32,7 @@ from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, root_without_file
-from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, CLIENT_CA, LAST_BACKUP, Identity
+from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, CLIENT_CA, Identity
 from etcdpilot.workflows.context.machines import former_machines, with_kept_timers
 from etcdpilot.workflows.context.state_places import state_of
 
@@ -256,6 +256,7 @@ async def open_without_records(
             identity = Identity(name, "", found.roster.cluster, ids, formed=True)
         access = ClientAccess(config.endpoints, user=config.user or "")
         wanted = external_cluster(name, access, entries)
+        wanted = replace(wanted, found_manager=manager_of(config.installed))
         context = ClusterContext(
             wanted,
             StateFolder(root or root_without_file(identity.cluster_id if identity else "")),
@@ -268,17 +269,8 @@ async def open_without_records(
             yield context
         except EtcdpilotError as error:
             if needs_members:
-                advise_without_hosts(error, context, has_file=root is not None)
+                error.advice = Remedy(wanted.manager.corrected(error.advice))
             raise
-
-
-def advise_without_hosts(error: EtcdpilotError, context: ClusterContext, *, has_file: bool) -> None:
-    """Replace advice that needs the hosts. Only a cluster file says where the latest backup is."""
-    from etcdpilot.model.rewording import for_external_cluster
-
-    newest = None if has_file else context.state.read(LAST_BACKUP)
-    manager = manager_of(context.installed)
-    error.advice = for_external_cluster(error.advice, manager, newest.where if newest else "")
 
 
 def keep_assumed(context: ClusterContext, command: str) -> None:

@@ -19,8 +19,8 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import notes_in
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.rewording import only_prose
 from etcdpilot.observing.keys.key_counts import TOO_SLOW, Side, count_differences
 
 Opener = Callable[[], AbstractAsyncContextManager[BackupInput]]
@@ -61,7 +61,7 @@ class Inventory:
             yield
         except EtcdpilotError as error:
             self.unexamined[what] = error.summary
-            self.remedies.append(Remedy(only_prose(error.advice)))
+            self.remedies.append(notes_in(error.advice))
             if isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NOT_A_SNAPSHOT:
                 self.no_snapshots.add(what)
         except (OSError, Corrupt, ValueError) as error:

@@ -51,14 +51,11 @@ from etcdpilot.model.next_step import (
     Topic,
     moves_in,
     notes_in,
+    unless_circular,
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.model.rewording import (
-    after_lost_lock,
-    while_repairing,
-)
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.cluster import Cluster
@@ -382,8 +379,6 @@ class RepairLoop:
 
     def go_on_after(self, error: EtcdpilotError, repair: Repair, platform: RepairPlatform) -> None:
         """Note a failure, so that the next round takes another move. Raise it if none may."""
-        if isinstance(error, LockLost):
-            error.advice = after_lost_lock(error.advice)
         if self.run.dry_run or rules_out_other_moves(error):
             raise error
         if repair.move.cure in REBUILDS and not self.may_rebuild_again(error, repair, platform):
@@ -395,7 +390,7 @@ class RepairLoop:
         self.run.attempts.note(platform, repair, has_run=has_run)
         self.run.attempts.spoiled.update(error.facts.get("damaged", ()))
         self.failure = error
-        self.run.user.tell(while_repairing(error))
+        self.run.user.tell(unless_circular(error.whole, error.summary))
         if edits := error.edits:
             question = question_about_guess(repair.cause, edits)
             self.attempt(self.run.answer(question), platform)

@@ -31,13 +31,13 @@ from etcdpilot.model.next_step import (
     NextStep,
     Repair,
     RepairRequest,
+    unless_circular,
 )
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.member_view import HostAccess, MemberView
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.rewording import in_place_of_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.member_state import Standing
@@ -316,7 +316,7 @@ class ChartMembers(VolumeMembers):
             pod = self.data[fault.where].place.host
             log = evidence.pods.kubectl.command.plus("logs {} --tail 50", pod)
             look = Remedy("Unless it is still starting, see its log:", log)
-            fault = fault.reworded(in_place_of_repair(fault.remedy, look))
+            fault = fault.reworded(unless_circular(fault.remedy, look))
         if not sound:
             return ManualTask(fault, Remedy(*self.hindrances(), super().task(fault).remedy, back))
         anyway = Remedy("To let it rejoin anyway:", Command("member replace {}", sound[0]))

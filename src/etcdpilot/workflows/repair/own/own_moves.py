@@ -31,6 +31,7 @@ from etcdpilot.model.next_step import (
     Repair,
     RepairRequest,
     Topic,
+    unless_circular,
 )
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
@@ -39,7 +40,6 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.kept_copies import label_of
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import can_be_cancelled, way_to_cancel
-from etcdpilot.model.rewording import unless_circular
 from etcdpilot.model.state.lost_hosts import LostHost
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
@@ -424,7 +424,8 @@ class OwnMoves:
             yield ManualTask(cause, Remedy("End the maintenance first:", start))
         elif faults or is_blocked:
             cause = cause if is_blocked else faults[0]
-            yield ManualTask(cause, unless_circular(cause.remedy))
+            look = "Look for the cause: " + Command("logs MEMBER")
+            yield ManualTask(cause, unless_circular(cause.remedy, look))
 
 
 def question_about_restore(
