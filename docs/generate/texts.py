@@ -97,10 +97,3 @@ EXIT_CODES = {
     130: "Stopped with Ctrl-C. Run the command again to continue.",
     141: "The program that read the output ended first, as `head` does.",
 }
-
-TROUBLESHOOTING = """# Messages in etcd's log
-
-In an outage, [start with `doctor`](../recover/outage.md). For a code such as `[I2]`, see [Codes in messages](codes.md).
-
-This page has one wording of each message. `etcdpilot explain "MESSAGE"` knows those of etcd 3.4 to 3.7, and also
-the internal and the harmless ones."""

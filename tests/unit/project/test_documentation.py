@@ -9,22 +9,20 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import click
 import pytest
 import yaml
 
 import etcdpilot
-from docs.generate.reference import (
-    PAGE_WRITERS,
-    all_commands,
-    codes_page,
-    documented_options,
-    section_name,
-    section_places,
-    table,
-    write_reference,
-)
+from docs.generate.cluster_file_reference import section_name, section_places
+from docs.generate.command_reference import all_commands, documented_options
+from docs.generate.markdown import anchor, escape, table
+from docs.generate.message_reference import codes_page, listed, wording_of
+from docs.generate.reference import PAGE_WRITERS, write_reference
 from docs.generate.texts import EXIT_CODES, VARIABLES
 from etcdpilot import SyncClient
+from etcdpilot.catalog.entry import MessageKind
+from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import file_text
 from etcdpilot.clusterfile.schema_document import json_schema
@@ -57,17 +55,17 @@ def test_the_reference_is_up_to_date(tmp_path: Path) -> None:
 
 
 def anchors_of(page: Path) -> set[str]:
-    return {re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in sections_of(page)}
+    return {anchor(title) for title in sections_of(page)}
 
 
 def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     dead = []
     readmes = [ROOT / folder / "README.md" for folder in ("bench", "lab", "tests")]
     for page in [*PAGES, *GENERATED, *readmes]:
-        for path, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text()):
+        for path, heading in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text()):
             target = page.parent / path if path else page
-            if not target.exists() or (anchor and anchor not in anchors_of(target)):
-                dead.append(f"{page_id(page)}: {path}#{anchor}")
+            if not target.exists() or (heading and heading not in anchors_of(target)):
+                dead.append(f"{page_id(page)}: {path}#{heading}")
     assert dead == []
 
 
@@ -231,6 +229,42 @@ def test_every_command_and_option_has_a_description() -> None:
     assert bare == []
 
 
+def options_in(section: str) -> dict[str, str]:
+    """Read a table of options: the meaning of each long flag."""
+    rows = re.findall(r"^\| `[^`]*?(--[\w-]+)[^`]*` \| (.*) \|$", section, re.MULTILINE)
+    return {flag: meaning.replace("\\|", "|") for flag, meaning in rows}
+
+
+def test_the_section_of_a_command_leads_to_exactly_its_options() -> None:
+    sections = sections_of(ROOT / "docs/reference/commands.md")
+    for name, command, context in all_commands():
+        if isinstance(command, click.Group):
+            continue
+        named = dict(re.findall(r"^- \[(\w+ options)\]\S+ (.*)", sections[name], re.MULTILINE))
+        shown = {}
+        for title in {"Common options", *named}:
+            for flag, meaning in options_in(sections[title]).items():
+                if title not in named or f"`{flag}`" in named[title]:
+                    shown[flag] = meaning
+        shown |= options_in(sections[name])
+        real = {
+            max(option.opts, key=len): escape(option.get_help_record(context)[1])
+            for option in documented_options(command)
+        }
+        assert shown.keys() == real.keys(), name
+        # Only `etcdpilot --help` has the default of --state.
+        assert [flag for flag in real if not shown[flag].startswith(real[flag])] == [], name
+
+
+def test_the_reference_names_every_key_of_the_cluster_file_in_its_section() -> None:
+    schema = json_schema()
+    places = section_places(schema)
+    sections = sections_of(ROOT / "docs/reference/cluster-file.md")
+    for name, section in {"": schema, **schema["$defs"]}.items():
+        text = sections[places[name] or "Top level"]
+        assert [key for key in section["properties"] if f"`{key}`" not in text] == [], name
+
+
 def test_every_key_of_the_cluster_file_has_a_description() -> None:
     schema = json_schema()
     sections = {"": schema, **schema["$defs"]}
@@ -248,6 +282,17 @@ def test_every_code_in_a_message_is_explained() -> None:
     assert explained == [name for name, each in EXPLANATIONS.items() if each.todo]
 
 
+@pytest.mark.parametrize("kind", [MessageKind.FAILURE, MessageKind.WARNING, MessageKind.CLIENT])
+def test_explain_has_the_advice_for_each_message_as_the_page_prints_it(kind: MessageKind) -> None:
+    page = (ROOT / "docs/reference/codes.md").read_text()
+    assert listed(kind)
+    for entry in listed(kind):
+        wording = wording_of(entry)
+        assert f"| `{wording}` |" in page
+        explained = LogSummary([wording], is_message=True).ordered()
+        assert [each.entry.todo for each in explained] == [entry.todo], wording
+
+
 @pytest.mark.parametrize("page", ["docs/reference/promises.md", "contributing/promises.md"])
 def test_every_promise_is_documented(page: str) -> None:
     assert set(re.findall(r"\bI\d+\b", (ROOT / page).read_text())) == set(PROMISES)
@@ -260,4 +305,4 @@ def test_every_test_that_checks_a_promise_exists() -> None:
 
 
 def test_a_table_is_written_as_markdown() -> None:
-    assert table(("A", "B"), [("1", "2")]) == "| A | B |\n| --- | --- |\n| 1 | 2 |"
+    assert table(("A", "B"), [("1", "2|3")]) == "| A | B |\n| --- | --- |\n| 1 | 2\\|3 |"

@@ -100,7 +100,7 @@ START_CODES: dict[str, Explanation] = {
     ),
     "CLU-037": Explanation(
         "A member crashes, is killed, or its service fails",
-        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or kills it at a limit. "
+        "Its log has an error that etcdpilot knows, or systemd cannot run it, or kills it at a limit. "
         "Or a probe, a watchdog, or a kubelet with another cgroup driver than containerd keeps stopping it.",
         IS_DOWN,
         "Correct what the finding names, then start the member.",
