@@ -8,6 +8,7 @@ import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 from time import monotonic
 from typing import Protocol
@@ -129,6 +130,10 @@ class SnapshotStore(Protocol):
     async def delete(self, name: str) -> None:
         """NotThere if it does not exist; InUse if another command reads it in place; FileLocked
         if the store refuses it."""
+
+    async def abort_uploads(self, folder: str, before: datetime) -> None:
+        """Remove the parts of unfinished uploads that began `before`, if the store allows that."""
+        return
 
     async def protection(self, name: str) -> Protection:
         """As far as the store tells it before a deletion."""

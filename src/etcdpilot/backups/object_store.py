@@ -60,6 +60,7 @@ PART_BYTES = 8 << 20
 PARTS_AT_ONCE = 4
 RETRIES = 3  # by obstore, within half a second; `BusyWait` decides on later ones
 PART_PAUSE = timedelta(seconds=2)  # between the attempts of a request of an upload
+SIGNED_FOR = timedelta(minutes=5)
 CONNECT_WITHIN = timedelta(seconds=5)
 ONE_REQUEST_WITHIN = timedelta(seconds=120)  # four parts at once over a line of 2.3 Mbit/s
 # obstore does not tell how much of a part was sent. So on slower lines, the smallest parts that S3
@@ -337,11 +338,34 @@ class ObjectStore(SnapshotStore):
         async with self._failures(f"read {require_name(name)}"):
             if (await self._head(name))["version"] in (None, "null"):
                 return Protection()  # Object Lock needs versions
-            signed = await self._obstore.sign_async(self._store, "HEAD", name, timedelta(minutes=5))
+            signed = await self._obstore.sign_async(self._store, "HEAD", name, SIGNED_FOR)
             lock = await self._patiently(
                 lambda: asyncio.to_thread(lock_of, signed, self._authorities, datetime.now(UTC))
             )
         return Protection(lock, keeps_versions=True)
+
+    async def abort_uploads(self, folder: str, before: datetime) -> None:
+        """Azure discards such parts by itself, and Google's need a lifecycle rule."""
+        if self.provider is not AMAZON:
+            return
+        from etcdpilot.backups.stale_uploads import abort_uploads
+
+        await self.guard.require_present(self, writes=True)
+        key = f"{self.prefix}/{folder}/".lstrip("/")
+        with suppress(*self._errors):  # it takes permissions that a backup does not need
+            await asyncio.to_thread(abort_uploads, key, before, self._signed, self._authorities)
+
+    def _signed(self, method: str, target: str) -> str:
+        """Sign a request for a path and a query below the bucket, with keys or with a role.
+
+        obstore signs only the names of files, which it appends to the endpoint. So the whole URL
+        is given as the endpoint, and the name falls into its fragment.
+        """
+        of_file = self._obstore.sign(self._store, "HEAD", "any", SIGNED_FOR).partition("?")[0]
+        bucket = of_file.rsplit("/", len(Path(self.prefix, "any").parts))[0]
+        where = {"aws_endpoint_url_s3": f"{bucket}{target}#", "virtual_hosted_style_request": True}
+        store = self._new_connection(ONE_REQUEST_WITHIN, RETRIES, where)
+        return str(self._obstore.sign(store, method, "any", SIGNED_FOR).partition("#")[0])
 
     async def require_usable(self) -> None:
         await self.guard.require_present(self, writes=True)
@@ -407,16 +431,16 @@ class ObjectStore(SnapshotStore):
         """`limit`: for each request. One that breaks is repeated, one that reaches it is not."""
         key = (limit, retries, self._sends_checksums)
         if key not in self._connections:
-            self._connections[key] = self._new_connection(limit, retries)
+            checksums = {"checksum_algorithm": "SHA256"} if self._sends_checksums else {}
+            self._connections[key] = self._new_connection(limit, retries, checksums)
         return self._connections[key]
 
-    def _new_connection(self, limit: timedelta, retries: int) -> Any:
+    def _new_connection(self, limit: timedelta, retries: int, config: dict[str, Any]) -> Any:
         client: dict[str, Any] = {"connect_timeout": CONNECT_WITHIN, "timeout": limit}
         if self.access.endpoint.lower().startswith("http://"):
             client["allow_http"] = True
         if self._authorities:
             client["root_certificate"] = self._authorities
-        checksums = {"checksum_algorithm": "SHA256"} if self._sends_checksums else {}
         retrying: dict[str, Any] = {"max_retries": retries, "retry_timeout": limit}
         if retries > RETRIES:  # of an upload
             retrying["backoff"] = {"init_backoff": PART_PAUSE, "max_backoff": PART_PAUSE, "base": 2}
@@ -425,7 +449,7 @@ class ObjectStore(SnapshotStore):
             return getattr(self._obstore.store, self.provider.store_class)(
                 self.bucket,
                 prefix=self.prefix or None,
-                config=self.access.config | checksums,
+                config=self.access.config | config,
                 client_options=client,
                 retry_config=retrying,
                 **self.access.arguments,

@@ -6,12 +6,17 @@ import asyncio
 import os
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 
 from etcdpilot.backups.catalogue import fetched, keep_backup
 from etcdpilot.backups.interface import NotThere, StoreFailed, read_all
+from etcdpilot.backups.stale_uploads import stale_uploads
+from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.workflows.backup import prune
 from lab.support.local.raw_etcd import free_ports
 from lab.support.local.s3_server import S3Server
 from tests.local.backup_stores.saving import BIG, manifest_of, needs_s3
@@ -149,3 +154,30 @@ def test_an_upload_of_any_size_takes_little_memory(s3: S3Server, tmp_path: Path)
         timeout=100,
     )
     assert int(answer.stdout) <= 150 * 1024
+
+
+@needs_s3
+async def test_pruning_aborts_only_the_old_uploads_of_its_own_backups(
+    seaweed_server: S3Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, ours = seaweed_server.store("backups", "a b/c"), manifest_of(b"x").snapshot_name
+    others = {"prod/video.mp4", ours.replace("prod/", "prod2/")}
+    for name in (ours, *others):
+        begin = store._signed("POST", f"/a%20b/c/{name}?uploads=")
+        urlopen(Request(begin, method="POST"), timeout=10).close()
+
+    async def left_by_pruning(*, delete: bool) -> set[str]:
+        await prune.prune(store, "prod", RetentionPolicy(last=1), tmp_path, delete=delete)
+        with urlopen(store._signed("GET", "?uploads="), timeout=10) as answer:
+            listing = answer.read().decode()
+        return {name for name in (ours, *others) if name in listing}
+
+    assert await left_by_pruning(delete=True) == {ours, *others}
+    monkeypatch.setattr(prune, "LONGEST_UPLOAD", timedelta(minutes=-1))
+    assert await left_by_pruning(delete=False) == {ours, *others}
+    assert await left_by_pruning(delete=True) == others
+
+
+@pytest.mark.parametrize("listing", [b"", b"<html>", b"<R><Upload><Key>prod/x</Key></Upload></R>"])
+def test_an_unreadable_list_of_uploads_names_none(listing: bytes) -> None:
+    assert stale_uploads(listing, "prod/", datetime.now(UTC)) == []

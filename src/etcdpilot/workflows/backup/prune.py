@@ -54,6 +54,7 @@ from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
 IN_USE, IS_DAMAGED = "in use", "damaged"
+LONGEST_UPLOAD = timedelta(days=1)  # a younger one may still run, on another machine
 UNATTRIBUTED = (
     "Nothing is deleted, because this machine cannot tell which backups are of this cluster. "
     "Take a backup here first, or add --lineage ID."
@@ -155,6 +156,8 @@ async def prune(
         else:
             gone.append(manifest)
             only_hidden |= protections[manifest.snapshot_name].keeps_versions
+    if delete:
+        await store.abort_uploads(cluster, before=now - LONGEST_UPLOAD)
     staying += (Kept(each, (SHARED,)) for each in stored.backups if timeline_of(each) in shared)
     staying.sort(key=lambda each: stored.attribution.tree.order(each.manifest), reverse=True)
     return Pruned(
