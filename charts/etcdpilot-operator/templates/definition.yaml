@@ -107,7 +107,8 @@ spec:
                     properties:
                       image:
                         description: 'Repository of etcd''s image, whose tags are like v3.6.18. For other tags, write the
-                          whole name with {version} in it. Default: gcr.io/etcd-development/etcd.'
+                          whole name with {version} in it. From etcd 3.8 on, registry.k8s.io/etcd takes the place of the default.
+                          Default: gcr.io/etcd-development/etcd.'
                         x-kubernetes-preserve-unknown-fields: true
                         maxProperties: 0
                         maxItems: 0

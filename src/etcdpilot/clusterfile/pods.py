@@ -134,7 +134,7 @@ class PodsSection(Section):
     )
     image: Annotated[str, AfterValidator(etcd_image)] | None = optional(
         "Repository of etcd's image, whose tags are like v3.6.18. For other tags, write the whole name with "
-        "{version} in it.",
+        "{version} in it. From etcd 3.8 on, registry.k8s.io/etcd takes the place of the default.",
         pods.OFFICIAL_IMAGE,
     )
     tools_image: Annotated[str, AfterValidator(any_image)] | None = optional(

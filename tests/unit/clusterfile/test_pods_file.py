@@ -14,6 +14,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import pods_file
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.member_files import wanted_files
@@ -194,3 +195,17 @@ def test_the_image_fits_the_selected_processor(version, processor, image, tag, c
     variables = {each["name"]: each.get("value") for each in container["env"]}
     assert container["image"].endswith(f":{tag}")
     assert variables.get("ETCD_UNSUPPORTED_ARCH") == consent
+
+
+@pytest.mark.parametrize(
+    ("version", "settings", "image"),
+    [
+        (Version(3, 7, 5), "", "gcr.io/etcd-development/etcd:v3.7.5"),
+        (Version(3, 8, 0), "", "registry.k8s.io/etcd:v3.8.0"),
+        (Version(3, 8, 0), "image: gcr.io/etcd-development/etcd", "registry.k8s.io/etcd:v3.8.0"),
+        (Version(3, 8, 0), "image: mirror/etcd", "mirror/etcd:v3.8.0"),
+    ],
+)
+def test_the_default_image_is_from_a_registry_that_has_the_release(version, settings, image):
+    wanted = load(file_with(settings, version=str(version))).spec
+    assert pod_of(wanted)["containers"][0]["image"] == image

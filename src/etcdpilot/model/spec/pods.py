@@ -19,6 +19,8 @@ DATA_LABEL = f"{GROUP}/data"  # of a claim: a `ClaimState`
 COMPONENT_LABEL = "app.kubernetes.io/component"
 
 OFFICIAL_IMAGE = "gcr.io/etcd-development/etcd"
+# It has the same images and tags, and may be the only one from 3.8 on: etcd-io/etcd#20928.
+KUBERNETES_IMAGE = "registry.k8s.io/etcd"
 USUAL_TOOLS = "docker.io/library/busybox:stable"  # CRI-O refuses a name without its registry
 CONTAINER, BINARIES = "etcd", "/usr/local/bin"
 CLIENT_PORT, PEER_PORT, METRICS_PORT = 2379, 2380, 2381
@@ -92,6 +94,8 @@ class PodsSpec(Struct, frozen=True):
         return Scheduler()
 
     def image_of(self, version: Version | None) -> str:
+        if self.image == OFFICIAL_IMAGE and version and version.line >= (3, 8):
+            return f"{KUBERNETES_IMAGE}:v{version}"
         template = self.image if "{version}" in self.image else f"{self.image}:v{{version}}"
         processor = dict(self.node_selector).get("kubernetes.io/arch", "amd64")
         has_one_processor = self.image == OFFICIAL_IMAGE and version and version.line < (3, 5)
