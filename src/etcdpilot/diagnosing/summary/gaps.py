@@ -107,7 +107,10 @@ def event_gaps(evidence: ClusterEvidence) -> Iterator[str]:
     restarted -= {each.target.name for each in evidence.memory_kills}
     engines = ((x.name, x.engine) for x in evidence.installed if x.name in restarted)
     if names := tuple(name for name, x in engines if x and x.check and x.program == "docker"):
-        yield f"earlier kills of {listed(names)} for lack of memory: Docker keeps only 256 events"
+        yield (
+            f"earlier kills of {listed(names)} for lack of memory: Docker keeps only 256 events, "
+            "and the kernel's log of the last hour shows none, or cannot be read"
+        )
 
 
 def host_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:

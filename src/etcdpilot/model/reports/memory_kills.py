@@ -12,7 +12,7 @@ class MemoryKills:
     target: EditTarget
     count: int
     seconds_ago: float  # the last one
-    is_confirmed: bool  # the engine has seen the OOM killer
+    is_confirmed: bool  # the engine or the kernel's log has seen the OOM killer
     is_last_exit: bool
     limit: int | None  # bytes; 0 without one, and None while its unit has removed the container
     script: str = field(default="", repr=False)  # the text of the file that creates it

@@ -1,7 +1,8 @@
 """Asks the engine of a container for kills for lack of memory. Changes nothing.
 
 `inspect` is not enough: a restart clears OOMKilled, and a unit removes the whole container. The
-engine's events outlast both.
+engine's events outlast both. But Docker keeps only the last 256, and each health check makes three,
+so the kernel's log is read too.
 """
 
 import json
@@ -20,6 +21,8 @@ from etcdpilot.model.state.installed import InstalledMember
 
 SIGKILL = "137"
 CREATIONS = ("create", "rename")  # Compose creates a replacement under another name
+BY_KERNEL = "logged by the kernel"
+KILL = re.compile(r"(?m)^(\d+\.\d+) .*,task=etcd,")  # not that of a health check
 HOUR = 3600
 TOGETHER = 2  # seconds between an exit and the event that explains it, in either order
 
@@ -33,6 +36,8 @@ for end in --stream=false "--until=$now"; do
     events=$(timeout 9 "$1" events --since 1h "$end" --filter "container=$2" --format '{{json .}}') && break
 done
 say events "$(printf '%s\n' "$events" | grep -E '"(die|died|oom|kill|stop|create|rename|update)"' | tail -n 1000)"
+id=$(timeout 9 "$1" container inspect -f '{{.Id}}' "$2") && [ -n "$id" ] &&
+    say kernel "$(timeout 9 journalctl -k -q --since=-1h -o short-unix | grep "oom-kill:.*task_memcg=[^,]*$id" | tail -n 1000)"
 [ ! -f "$3" ] || say script "$(head -c 100000 -- "$3")"
 shift 2
 for file; do [ ! -f "$file" ] || say edited "$(stat -L -c %.6Y -- "$file")"; done
@@ -58,9 +63,9 @@ async def memory_kills(member: InstalledMember, engine: Engine) -> MemoryKills |
 
 
 def parse_kills(said: Answers, target: EditTarget, engine: Engine) -> MemoryKills | None:
-    events = since_last_change(
-        sorted(parse_events(said.first("events"), engine.unit)), said, engine
-    )
+    logged = (EngineEvent(float(at), BY_KERNEL, "") for at in KILL.findall(said.first("kernel")))
+    events = sorted((*parse_events(said.first("events"), engine.unit), *logged))
+    events = since_last_change(events, said, engine)
 
     def comes_with(ending: EngineEvent, *actions: str) -> bool:
         return any(x.action in actions and abs(x.at - ending.at) <= TOGETHER for x in events)
@@ -68,6 +73,8 @@ def parse_kills(said: Answers, target: EditTarget, engine: Engine) -> MemoryKill
     exits = [each for each in events if each.action in ("die", "died")]
     killed = (each for each in exits if each.code == SIGKILL)
     kills = [x for x in killed if comes_with(x, "oom") or not comes_with(x, "kill", "stop")]
+    by_kernel = [each for each in events if each.action == BY_KERNEL]
+    kills = sorted(by_kernel + [each for each in kills if not comes_with(each, BY_KERNEL)])
     state = re.search(r"^(\d+) (true|false) (-?\d+)$", said.first("state"), re.MULTILINE)
     is_marked = state is not None and state[2] == "true" and state[3] != "0"
     if not (kills or is_marked):
@@ -76,8 +83,8 @@ def parse_kills(said: Answers, target: EditTarget, engine: Engine) -> MemoryKill
         target,
         count=len(kills) or 1,
         seconds_ago=float(said.first("now")) - kills[-1].at if kills else 0,
-        is_confirmed=is_marked or any(comes_with(each, "oom") for each in kills),
-        is_last_exit=is_marked or exits[-1].code == SIGKILL,
+        is_confirmed=is_marked or any(comes_with(each, "oom", BY_KERNEL) for each in kills),
+        is_last_exit=is_marked or any(each.code == SIGKILL for each in exits[-1:]),
         limit=int(state[1]) if state else None,
         script=said.first("script"),
     )
