@@ -3,10 +3,14 @@
 import errno
 import json
 import shutil
+from copy import replace
+
+import yaml
 
 from etcdpilot.applying import clients
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.generators.simulate.world import patroni
 from tests.simulation.story_steps import must, wait
 
 UPKEEP = "upkeep run --only certificates"
@@ -207,3 +211,17 @@ def test_the_certificate_of_a_removed_user_is_no_longer_watched(begin):
         del document["auth"]["users"][0]
     must(user, "apply")
     assert [each["path"].rpartition("/")[2] for each in rows(user)] == ["shop.crt"]
+
+
+def test_a_client_that_became_a_consumer_is_not_reported_as_renewed_or_as_moved(begin):
+    user = begin(consumers=True)
+    folder = issue(user, "patroni", "--without-user")
+    files = user.world.machines[PATRONI_HOST].files
+    settings = yaml.safe_load(files[patroni.SETTINGS].content)["etcd3"]
+    for option, name in (("cert", "patroni.crt"), ("key", "patroni.key")):
+        path = settings[option]
+        files[path] = replace(files[path], content=(folder / name).read_bytes())
+    said = " ".join(must(user, "pki renew").split())
+    assert "renew the certificate of patroni in" not in said and "not where" not in said
+    assert "patroni is a consumer, and has its new certificate on its hosts" in said
+    assert not rows(user)
