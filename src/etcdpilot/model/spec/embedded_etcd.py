@@ -101,7 +101,7 @@ class K3s(Embedded):
     snapshots: str = ""  # its etcd-snapshot-dir, if it has one
     binaries: str = ""  # the folder of its programs, unless that is on the usual PATH
     settings: tuple[str, ...] = field(default=(), compare=False, repr=False)  # lines about etcd
-    has_own_disk: bool = field(default=False, compare=False)  # etcd's directory is a mount point
+    has_own_disk: bool = field(default=False, compare=False)  # by a mount point or a link
     etcd_arg_file: str = ""  # the last file that sets `etcd-arg`, and so overrides the others
 
     page = "https://docs.k3s.io/datastore/backup-restore"
@@ -309,7 +309,7 @@ class K3s(Embedded):
             "Then on each other host, also the one that began the cluster, one at a time:",
             self._rejoin_steps("the one that was reset"),
         )
-        before, after = self._around_mount() if self.has_own_disk else (None, None)
+        before, after = self._around_disk() if self.has_own_disk else (None, None)
         return Remedy(
             f"On {host}, remove `server` from {self.config_file} and {self.config_file}.d: "
             f"the reset refuses it. Export the variables of its unit, except {self.program.upper()}_URL.",
@@ -324,24 +324,32 @@ class K3s(Embedded):
             rejoin if has_others else None,
         )
 
-    def _around_mount(self) -> tuple[Remedy, Remedy]:
+    def _around_disk(self) -> tuple[Remedy, Remedy]:
         """Return the steps before and after a reset, which renames etcd's directory.
 
-        Each line does nothing on a host without that mount, because the hosts may differ.
+        That fails for a mount point, and after a link it puts the data on another disk. Each line
+        does nothing on a host without that link or mount, because the hosts may differ. The link
+        comes first, because `mountpoint` follows it.
         """
         data, disk = f"{self.database}/etcd", f"{self.database}/etcd-disk"
         old, restored = f"{disk}/member", (f"{data}/member", f"{data}/name")
+        unlink = Command.shell("test -L {} && mv -T {} {} && mkdir {}", data, data, disk, data)
         prepare = Command.shell("mountpoint {} && mkdir -p {}", data, disk)
         before = Remedy(
-            f"If {data} is a mount point there, the reset cannot rename it. Move the mount aside:",
+            f"If {data} is a link or a mount point there, the reset cannot replace it. Move that aside:",
+            unlink.doing(Act.SET_ASIDE),
             prepare.then(moving_mount(data, disk)),
         )
         rename = setting_aside(old)
-        fill = Command.shell("mountpoint {} && mv {} {}", disk, restored, disk).doing(Act.SET_ASIDE)
+        fill = Command.shell("mv {} {}", restored, disk)
+        relink = setting_aside(data).then(Command.shell("mv -T {} {}", disk, data))
+        at_link = Command.shell("test -L {}", disk).then(fill).then(relink)
+        at_mount = Command.shell("mountpoint {}", disk).then(fill).then(moving_mount(disk, data))
         after = Remedy(
             Command.shell("test ! -e {} || {}", old, rename.words).doing(Act.SET_ASIDE),
             Command.shell("rm -f {}/tombstone {}/config", disk, disk),
-            fill.then(moving_mount(disk, data)),
+            at_link.doing(Act.SET_ASIDE),
+            at_mount.doing(Act.SET_ASIDE),
         )
         return before, after
 

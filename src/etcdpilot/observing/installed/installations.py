@@ -337,7 +337,7 @@ def usual_options(name: str, data: str, pki: str, client: str, peer: str) -> dic
 
 # k3s and RKE2
 
-IS_MOUNT_POINT = '[ -L "$1" ] || ! mountpoint -q -- "$1" || echo yes'
+IS_ELSEWHERE = 'if [ -L "$1" ] || mountpoint -q -- "$1"; then echo yes; fi'
 
 
 def of_rancher(
@@ -371,8 +371,8 @@ def of_rancher(
         options["initial-advertise-peer-urls"] = str(peers[0])
     is_provisioned = OF_RANCHER in machine.names(f"{manager.config_file}.d")
     if "listen-client-urls" in options:
-        mounted = machine.ask("looking for etcd's disk", IS_MOUNT_POINT, posixpath.dirname(path))
-        manager = replace(manager, has_own_disk=bool(mounted))
+        elsewhere = machine.ask("looking for etcd's disk", IS_ELSEWHERE, posixpath.dirname(path))
+        manager = replace(manager, has_own_disk=bool(elsewhere))
         owner = Rancher(manager.unit, manager) if is_provisioned else manager
         yield InstalledMember(path, options, owner, log, machine)
 

@@ -18,7 +18,7 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Kubeadm
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.model.state.old_chart import KEEP_NAMES
-from etcdpilot.observing.installed.installations import find_etcds
+from etcdpilot.observing.installed.installations import IS_ELSEWHERE, find_etcds
 from etcdpilot.observing.pods.old_charts import look_at_chart, synced_by
 from etcdpilot.observing.pods.pod_volumes import member_volumes
 from etcdpilot.workflows.members.external_members import with_comparison
@@ -247,3 +247,38 @@ def test_argo_cd_before_3_is_told_from_helm():
     about = {"labels": {"app.kubernetes.io/instance": "a"}}
     assert "Argo CD" in synced_by({"metadata": about})
     assert not synced_by({"metadata": about | {"annotations": {"meta.helm.sh/release-name": "a"}}})
+
+
+# Like that of k3s, the reset renames etcd's directory, and makes a new one.
+RESET = """k3s() {
+    mv -T "$db/etcd" "$db/etcd-old-1" && mkdir -p "$db/etcd/member" || exit 1
+    echo restored | tee "$db/etcd/member/db" "$db/etcd/name" "$db/etcd/config"
+}
+systemctl() { test "$(cat "$db/etcd/member/db")" = restored && touch "$db/etcd/started"; }
+"""
+DISKS = {
+    "link": 'ln -s ../../disk "$db/etcd"',
+    "link to a mount point": 'mount --bind disk disk && ln -s "$PWD/disk" "$db/etcd"',
+    "mount point": 'mkdir "$db/etcd" && mount --bind disk "$db/etcd"',
+    "neither": 'cp -r disk "$db/etcd"',
+}
+
+
+@pytest.mark.parametrize("kind", DISKS)
+def test_the_printed_restore_leaves_the_data_on_its_own_disk(kind, tmp_path):
+    apart = ["unshare", "--map-root-user", "--mount"] if "mount" in kind else []
+    if subprocess.run([*apart, "true"], check=False).returncode:
+        pytest.skip("this user gets no mount namespace")
+    manager, disk = K3s(data=str(tmp_path), has_own_disk=True), tmp_path / "disk"
+    (tmp_path / "server/db").mkdir(parents=True)
+    (disk / "member").mkdir(parents=True)
+    (disk / "member/db").write_text("old")
+    (disk / "tombstone").touch()
+    steps = str(manager.restore_of("/snapshot", "h1", has_others=False)).splitlines()
+    lines = [f"db={manager.database}", RESET, DISKS[kind], 'set -- "$db/etcd"']
+    lines += [f"{{ {IS_ELSEWHERE}; }} >found", *(x for x in steps if x.startswith(" "))]
+    subprocess.run([*apart, "sh", "-c", "\n".join(lines)], cwd=tmp_path, check=True)
+    assert bool((tmp_path / "found").read_text()) == (kind != "neither")
+    if kind != "neither":
+        assert {x.name for x in disk.iterdir()} == {"member", "member.old", "name", "started"}
+        assert (disk / "member.old/db").read_text() == "old"
