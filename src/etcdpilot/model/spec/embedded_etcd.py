@@ -333,23 +333,24 @@ class K3s(Embedded):
         """
         data, disk = f"{self.database}/etcd", f"{self.database}/etcd-disk"
         old, restored = f"{disk}/member", (f"{data}/member", f"{data}/name")
-        unlink = Command.shell("test -L {} && mv -T {} {} && mkdir {}", data, data, disk, data)
+        move_link = Command.shell("mv -T {} {}", data, disk).doing(Act.SET_ASIDE)
         prepare = Command.shell("mountpoint {} && mkdir -p {}", data, disk)
         before = Remedy(
             f"If {data} is a link or a mount point there, the reset cannot replace it. Move that aside:",
-            unlink.doing(Act.SET_ASIDE),
+            Command.shell("test -L {}", data).then(move_link).plus("&& mkdir {}", data),
             prepare.then(moving_mount(data, disk)),
         )
         rename = setting_aside(old)
-        fill = Command.shell("mv {} {}", restored, disk)
-        relink = setting_aside(data).then(Command.shell("mv -T {} {}", disk, data))
-        at_link = Command.shell("test -L {}", disk).then(fill).then(relink)
-        at_mount = Command.shell("mountpoint {}", disk).then(fill).then(moving_mount(disk, data))
+        fill = Command.shell("mv {} {}", restored, disk).doing(Act.SET_ASIDE)
+        return_link = Command.shell("mv -T {} {}", disk, data).doing(Act.SET_ASIDE)
         after = Remedy(
             Command.shell("test ! -e {} || {}", old, rename.words).doing(Act.SET_ASIDE),
             Command.shell("rm -f {}/tombstone {}/config", disk, disk),
-            at_link.doing(Act.SET_ASIDE),
-            at_mount.doing(Act.SET_ASIDE),
+            Command.shell("test -L {}", disk)
+            .then(fill)
+            .then(setting_aside(data))
+            .then(return_link),
+            Command.shell("mountpoint {}", disk).then(fill).then(moving_mount(disk, data)),
         )
         return before, after
 

@@ -144,9 +144,12 @@ async def prune(
     gone, only_hidden = [], False
     if delete and not await delete_segments(chains, expired.segments):
         expired = replace(await expired_segments(chains, timedelta.max), segments=())
-    for name in (x.manifest.name for x in staying if delete and x.reasons == (IS_DAMAGED,)):
-        if name + GIVEN_UP not in stored.files and not stored.attribution.requested:
-            note_damage(StateFolder(root), {f"{store.url}/{name}": "it differs from its manifest"})
+    if delete:
+        await store.abort_uploads(cluster, before=now - LONGEST_UPLOAD)
+    damaged = (each.manifest.name for each in staying if each.reasons == (IS_DAMAGED,))
+    unnoted = [f"{store.url}/{name}" for name in damaged if name + GIVEN_UP not in stored.files]
+    if unnoted and delete and not stored.attribution.requested:
+        note_damage(StateFolder(root), dict.fromkeys(unnoted, "it differs from its manifest"))
     for manifest in (each for each in own if each.name not in kept_names):
         reason = await why_needed(manifest)
         if delete and not reason:
@@ -156,8 +159,6 @@ async def prune(
         else:
             gone.append(manifest)
             only_hidden |= protections[manifest.snapshot_name].keeps_versions
-    if delete:
-        await store.abort_uploads(cluster, before=now - LONGEST_UPLOAD)
     staying += (Kept(each, (SHARED,)) for each in stored.backups if timeline_of(each) in shared)
     staying.sort(key=lambda each: stored.attribution.tree.order(each.manifest), reverse=True)
     return Pruned(
