@@ -26,8 +26,8 @@ from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.rebuild import files
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.preparation import Preparation
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Chooser
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.unit.workflows.repair.runs import unattended
 
@@ -109,7 +109,7 @@ async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, 
     )
     site.supervisor.stop = AsyncMock(side_effect=lambda _: holder.kill())
     choice = Mock(**{"new.peer_urls": {"a": ()}, "survivors.members": NO_COPIES})
-    monkeypatch.setattr(Chooser, "choose", AsyncMock(return_value=choice))
+    monkeypatch.setattr(Preparation, "choose", AsyncMock(return_value=choice))
     monkeypatch.setattr(files, "stage", AsyncMock(side_effect=EOFError))
     run = unattended()
 

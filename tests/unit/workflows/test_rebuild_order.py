@@ -36,8 +36,8 @@ from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.rebuild import files
 from etcdpilot.workflows.repair.rebuild.files import Disks, NewCluster
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.preparation import Choice, Preparation
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Choice, Chooser
 from tests.unit.workflows.repair.runs import unattended
 
 URLS = {name: (f"http://{name}:2380",) for name in "bac"}  # b has the best data
@@ -182,7 +182,7 @@ def site(tmp_path, monkeypatch):
     site = Site(tmp_path)
     monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1)
     monkeypatch.setattr(files, "write_raised_snapshot", site.write_database)
-    monkeypatch.setattr(Chooser, "choose", lambda _: site.choose())
+    monkeypatch.setattr(Preparation, "choose", lambda _: site.choose())
     return site
 
 

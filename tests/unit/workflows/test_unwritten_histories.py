@@ -1,6 +1,5 @@
 """A rebuild asks which history to keep only if more than one has a write."""
 
-from contextlib import AsyncExitStack
 from copy import replace
 from unittest.mock import AsyncMock, Mock
 
@@ -15,10 +14,9 @@ from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.faults import INTERRUPTED
 from etcdpilot.workflows.repair.foreign.foreign_next_step import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
-from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
 from etcdpilot.workflows.repair.rebuild.site import CONTAINERS, RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Chooser
 from tests.unit.data_copies import data_copy
+from tests.unit.workflows.repair.runs import preparation_of
 from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
 
 WRITTEN, EMPTY = data_copy("old", "1", revision=9), data_copy("new", "1", has_no_write=True)
@@ -67,7 +65,7 @@ def rebuild_beside(requests, folder, repair, *options):
 
     run = RepairRun(Mock(ask=refuse), list(options), None)
     site = RebuildSite(members, AsyncMock(), CONTAINERS, AsyncMock())
-    return Chooser(site, run, repair, folder / "work", AsyncExitStack(), LeftOutWatch(site))
+    return preparation_of(site, run, repair, folder / "work")
 
 
 # The diagnosis has shown the second history, or only the files of the stopped members do.

@@ -45,6 +45,7 @@ class SourceCandidates(Struct, frozen=True):
     served: Mapping[str, int] = field(default_factory=dict)  # revisions that clients have seen
     conflicts: Sequence[RecordConflict] = ()
     unread: Sequence[DataCopy] = ()  # stores and stored copies, each with its problem
+    uncopied: Collection[str] = ()  # members that gave nothing, as their files cannot be copied
 
     @property
     def written_logs(self) -> dict[str, LogEnd]:
@@ -130,9 +131,10 @@ def choose(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
     is_file_unused = wish.file and wish.file not in used
     if wish.insists or (is_file_unused and (wish.prefers_file or lost)):
         return replace(decision, takes_file=True)
-    if not (lost or decision.history):
-        lost = losses_of_clients(chosen.salvaged.source, read.served)
     doubts = (*conflicts_of(chosen, decision, read), *unread_copies(chosen, decision, read))
+    if not (lost or decision.history or (wish.member and wish.covers_logs)):
+        lost = losses_of_clients(chosen.salvaged.source, read.served)
+        doubts += tuple(uncopied_members(chosen, read))
     return replace(
         decision,
         source=chosen.salvaged.source,
@@ -320,6 +322,14 @@ def unread_copies(
             )
             lost = lacking(chosen.name, revision, copy.name, copy.revision, sentence)
             yield replace(lost, kind=LossKind.UNREAD_COPY)
+
+
+def uncopied_members(chosen: DataCopy, read: SourceCandidates) -> Iterator[Loss]:
+    """Yield a loss for each member whose files were not read: they may have another history."""
+    for name in read.uncopied:
+        sentence = f"The files of {name} cannot be copied. Writes that only they have are lost."
+        lost = lacking(chosen.name, chosen.salvaged.revision, name, None, sentence)
+        yield replace(lost, kind=LossKind.UNREAD_COPY)
 
 
 def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple[Loss, ...]:

@@ -1,8 +1,10 @@
 """Recovers a cluster from the data of its surviving members.
 
-`survivors.py` copies that data, `source_choice.py` chooses among the copies, and the
-chosen one is restored like any other snapshot.
+`source_choice.py` chooses among the copies of that data, and the chosen one is restored like any
+other snapshot.
 """
+
+from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
@@ -21,13 +23,12 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA
 from etcdpilot.model.consent import NO_CONSENT, Consent
-from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.clearance import Clearance, PlannedLoss, open_topic
+from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy, Salvaged
 from etcdpilot.model.reports.given_up import sides_of_survivors
 from etcdpilot.model.reports.histories import History, contested, sides_of
@@ -50,7 +51,7 @@ from etcdpilot.planning.commands.recover_quorum import (
     raft_group,
     survivors_among,
 )
-from etcdpilot.planning.repair.source import SourceWish, rivals_among
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose, rivals_among
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.restores import begun, note_planned, recovery_folder, unfinished
@@ -65,8 +66,8 @@ from etcdpilot.workflows.backup.losses import (
 )
 from etcdpilot.workflows.backup.member_salvage import MemberSalvage, OldCluster, SalvageTerms, Tell
 from etcdpilot.workflows.backup.recovery_refusals import (
-    choice_refusal,
     loss_refusal,
+    recovery_command,
     require_data,
     require_same_choice,
 )
@@ -76,7 +77,7 @@ from etcdpilot.workflows.backup.restore_plans import (
     with_interrupted_options,
 )
 from etcdpilot.workflows.backup.restored_auth import unless_opened
-from etcdpilot.workflows.backup.source_choice import ChosenSource, choose_source
+from etcdpilot.workflows.backup.source_choice import ChosenSource, SourceChooser
 from etcdpilot.workflows.backup.survivors import (
     SalvagedCopies,
     SalvageRequest,
@@ -89,6 +90,7 @@ from etcdpilot.workflows.change.interface import Change, Dialog
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.loss_survey import LossSurvey
 from etcdpilot.workflows.context.stored_copies import stored_copies
 
 
@@ -108,7 +110,7 @@ class QuorumRecovery:
     show: Callable[[ChosenSource, DataCopy | None], None]
     base: BackupInput | None = None
     consent: Consent = NO_CONSENT
-    request: SalvageRequest | None = None  # the last one
+    site: DeclaredSurvivors | None = None  # the last one
     chosen: ChosenSource | None = None
     restore: Restore | None = None
     needs_copies: bool = False  # the copies of the members' data must outlast this command
@@ -200,7 +202,7 @@ class QuorumRecovery:
         Return None if the recovered members only have to start. Raise Refused if no recovery is
         needed, or its loss lacks consent. `earlier` is a choice that newer writes have overtaken.
         """
-        logs = earlier.old_logs if earlier else None
+        options, logs = self.options, earlier.old_logs if earlier else None
         self.chosen = None
         self.needs_copies = begun(context.state) is not None
         await include_returned_hosts(context)
@@ -212,25 +214,21 @@ class QuorumRecovery:
             sides = await separate_histories(context, inputs, self.member)
             separate = separate_members(context, inputs, sides, self.member)
 
-        request = await self.request_for(context, inputs, logs, separate)
-        read = with_earlier_attempt(await salvage_copies(request), earlier)
-        named, serves = request.named, any(member.runs for member in request.members)
-        wish = SourceWish(
-            named,
-            members_sharing_history(named, inputs, sides, logs) if named and separate else (),
-            is_split=bool(separate),
-            covers_logs=True,
-            newer=dict(logs.ahead) if logs else (),
-            exports_v2=await counts_on_v2_export(context, read, serves=serves),
+        self.site = DeclaredSurvivors(self, context, inputs, earlier, sides, separate)
+        chooser = SourceChooser(
+            self.named_member(logs),
+            self.whole_consent,
+            options.accept_data_loss and options.shown_loss is None,
+            recovery_command(options, None),
+            restore_command_for(options.lost),
+            partial(way_to_restore, lost=options.lost),
+            self.show_copies,
         )
-        survey, way_to_use = (
-            await start_survey(context, inputs),
-            restore_command_for(self.options.lost),
-        )
-        survey.reads_volumes = context.lock is not None and not read.members
-        chosen = await choose_source(read, wish, self.consent, survey, way_to_use)
-        if not self.is_agreed(chosen, inputs, logs):
+        chosen = self.chosen = await chooser.choose(self.site)
+        if chosen is None:
             return None
+        if chooser.lacks_consent:
+            raise loss_refusal(chosen, options).with_loss(chosen.loss)
 
         copy, history = chosen.decision.chosen, chosen.decision.history
         assert copy is not None
@@ -239,47 +237,9 @@ class QuorumRecovery:
         end = LogEnd(copy.salvaged.term, copy.salvaged.index)
         old_logs = OldLogs(old_id, copy.name, end, readable)
         if separate and history:
-            old_logs = self.with_given_up_logs(old_logs, history, read.logs)
+            old_logs = self.with_given_up_logs(old_logs, history, chosen.read.logs)
         accepted = chosen.decision.loss.sentences
         return replace(copy.salvaged.source, accepted_loss=accepted, old_logs=old_logs)
-
-    async def request_for(
-        self,
-        context: ClusterContext,
-        inputs: PlanningInput,
-        earlier: OldLogs | None,
-        separate: Collection[str],
-    ) -> SalvageRequest:
-        """Say whose data and which backups are read.
-
-        If no member has data, the refusal offers the copies that earlier repairs have kept.
-        """
-        lost = restore_plans.with_left_out(still_lost(inputs, self.options, earlier), context)
-        try:
-            survivors, old = survivors_of(inputs, self.options.verb, lost, earlier, separate)
-        except Refused as refusal:
-            if refusal.code != NO_MEMBER_HAS_DATA:
-                raise
-            loss = await loss_without_data(context, inputs, self.options.lost)
-            raise offering_kept_copies(refusal, loss) from None
-        floor = restore_plans.recorded_floor(context, raises=not self.options.keep_revisions)
-        terms = SalvageTerms(context.state, floor, old)
-        driver = partial(driver_of, context.wanted, hosts=context.hosts)
-        members = []
-        for name in survivors.running:
-            snapshot, delays = partial(snapshot_of, context), delays_commits(context.wanted, name)
-            members.append(MemberSalvage(name, driver(name), terms, snapshot, True, delays))
-        members += (MemberSalvage(name, driver(name), terms) for name in survivors.stopped)
-        self.request = SalvageRequest(
-            members,
-            terms,
-            lambda _: stored_copies(context, inputs.observed.reachable, waits=True),
-            self.report,
-            self.base,
-            self.named_member(earlier),
-            {name: driver(name) for name in members_with_data(inputs, old.id) if name in lost},
-        )
-        return self.request
 
     def named_member(self, earlier: OldLogs | None) -> str | None:
         """Return the member whose history the user has chosen, or None if there is no choice.
@@ -304,59 +264,11 @@ class QuorumRecovery:
         given_up = tuple((name, end) for name, end in ends.items() if name not in history)
         return replace(old_logs, history=history, given_up=given_up)
 
-    def is_agreed(
-        self, chosen: ChosenSource, inputs: PlanningInput, earlier: OldLogs | None
-    ) -> bool:
-        """Show the choice, and note it. Return False if the members only have to start.
-
-        Raise an error if no data is usable, or the user has not chosen a history or accepted the
-        loss.
-        """
-        read, decision, options = chosen.read, chosen.decision, self.options
-        topic = open_topic(decision.loss, self.whole_consent)
-        try:
-            must_choose = decision.rivals and chosen.wish.member is None
-            if not must_choose and self.only_has_to_start(read, inputs, earlier):
-                return False
-            require_data(chosen, options.lost)
-            if topic is Topic.HISTORY:
-                choices = decision.rivals or read.members
-                raise choice_refusal(choices, options).with_loss(chosen.loss)
-        except EtcdpilotError as error:
-            self.show(chosen, None)
-            if "no_data" in error.facts:
-                raise offering_kept_copies(error, chosen.loss) from None
-            raise
-        saved_in = {copy.name: set_aside_path(read.terms.state, copy) for copy in decision.given_up}
-        self.chosen = replace(chosen, saved_in=saved_in)
-        self.show(self.chosen, decision.chosen)
-        if topic is not None:
-            raise loss_refusal(chosen, options).with_loss(chosen.loss)
-        if options.accept_data_loss and options.shown_loss is None:
-            chosen.require_named_backup(partial(way_to_restore, lost=options.lost))
-        return True
-
-    def only_has_to_start(
-        self, read: SalvagedCopies, inputs: PlanningInput, earlier: OldLogs | None
-    ) -> bool:
-        """Tell whether an interrupted recovery has left a majority that only needs to be started.
-
-        If a majority can start with its data and no recovery is that far, raise Refused: none is
-        needed.
-        """
-        if rivals_among(read.members, read.logs):
-            return False  # an election would choose between their histories
-        lost = still_lost(inputs, self.options, earlier)
-        unable = read.damage.keys() | (read.failures.keys() - read.logs.keys())
-        refusal = majority_refusal(inputs, self.options.verb, lost, unable)
-        if refusal is None or read.terms.old.id != inputs.recorded.cluster_id:
-            return False
-        interrupted = unfinished(read.terms.state)
-        if interrupted is not None and interrupted.started and interrupted.verb in RECOVERIES:
-            return True
-        if self.options.verb == RECOVER_DATA and read.copy_errors:
-            raise next(iter(read.copy_errors.values()))  # such data is not known to be sound
-        raise refusal.error
+    def show_copies(self, chosen: ChosenSource, used: DataCopy | None) -> None:
+        """Show the copies. With a choice, say where the other histories will be saved."""
+        given_up = chosen.decision.given_up if used else ()
+        saved_in = {copy.name: set_aside_path(chosen.read.terms.state, copy) for copy in given_up}
+        self.show(replace(chosen, saved_in=saved_in), used)
 
     def record(self, context: LockedContext) -> None:
         """Note the recovery before its first step, and save the data of given-up histories."""
@@ -374,8 +286,116 @@ class QuorumRecovery:
 
     def discard(self) -> None:
         """Delete the copies of the members' data if the recovery was declined or called off."""
-        if self.request is not None and not self.needs_copies:
-            discard_copies(self.request)
+        if self.site and self.site.request and not self.needs_copies:
+            discard_copies(self.site.request)
+
+
+@dataclass
+class DeclaredSurvivors:
+    """Is the `SurvivorSite` of a cluster file, whose drivers reach the members' data."""
+
+    recovery: QuorumRecovery
+    context: ClusterContext
+    inputs: PlanningInput
+    earlier: RestoreSource | None  # a choice that newer writes have overtaken
+    sides: list[History]
+    separate: tuple[str, ...]  # the members whose data counts whatever its IDs are
+    request: SalvageRequest | None = None
+
+    @property
+    def old_logs(self) -> OldLogs | None:
+        return self.earlier.old_logs if self.earlier else None
+
+    @property
+    def lost(self) -> tuple[str, ...]:
+        """Name the members declared lost, except those that are back with newer writes."""
+        ahead = dict(self.old_logs.ahead) if self.old_logs else {}
+        back = ahead.keys() & self.inputs.observed.reachable
+        return tuple(name for name in self.recovery.options.lost if name not in back)
+
+    async def read(self, named: str | None) -> SalvagedCopies:
+        """Salvage the survivors. If none has data, the refusal offers the kept copies."""
+        context, inputs, options = self.context, self.inputs, self.recovery.options
+        lost = restore_plans.with_left_out(self.lost, context)
+        try:
+            survivors, old = survivors_of(inputs, options.verb, lost, self.old_logs, self.separate)
+        except Refused as refusal:
+            if refusal.code != NO_MEMBER_HAS_DATA:
+                raise
+            loss = await loss_without_data(context, inputs, options.lost)
+            raise offering_kept_copies(refusal, loss) from None
+        floor = restore_plans.recorded_floor(context, raises=not options.keep_revisions)
+        terms = SalvageTerms(context.state, floor, old)
+        driver = partial(driver_of, context.wanted, hosts=context.hosts)
+        members = []
+        for name in survivors.running:
+            snapshot, delays = partial(snapshot_of, context), delays_commits(context.wanted, name)
+            members.append(MemberSalvage(name, driver(name), terms, snapshot, True, delays))
+        members += (MemberSalvage(name, driver(name), terms) for name in survivors.stopped)
+        self.request = SalvageRequest(
+            members,
+            terms,
+            lambda _: stored_copies(context, inputs.observed.reachable, waits=True),
+            self.recovery.report,
+            self.recovery.base,
+            named,
+            {name: driver(name) for name in members_with_data(inputs, old.id) if name in lost},
+        )
+        answers = inputs.observed.etcd.answers
+        served = {name: answers[name].revision for name in survivors.running if name in answers}
+        read = replace(await salvage_copies(self.request), served=served)
+        return with_earlier_attempt(read, self.earlier)
+
+    async def wish(self, read: SalvagedCopies, named: str | None, consent: Consent) -> SourceWish:
+        """Return the named member with its side. That name gives up its peers' later writes."""
+        logs, side = self.old_logs, tuple[str, ...]()
+        if named and self.separate:
+            side = members_sharing_history(named, self.inputs, self.sides, logs)
+        assert self.request is not None
+        serves = any(member.runs for member in self.request.members)
+        return SourceWish(
+            named,
+            side,
+            is_split=bool(self.separate),
+            covers_logs=True,
+            newer=dict(logs.ahead) if logs else (),
+            exports_v2=await counts_on_v2_export(self.context, read, serves=serves),
+        )
+
+    async def is_needed(self, read: SalvagedCopies, wish: SourceWish) -> bool:
+        """Return False if the members only have to start. Raise an error if no data is usable."""
+        must_choose = wish.member is None and choose(read, wish).rivals
+        if not must_choose and self.only_has_to_start(read):
+            return False
+        require_data(read, wish, self.recovery.options.lost)
+        return True
+
+    def only_has_to_start(self, read: SalvagedCopies) -> bool:
+        """Tell whether an interrupted recovery has left a majority that only needs to be started.
+
+        If a majority can start with its data and no recovery is that far, raise Refused: none is
+        needed.
+        """
+        if rivals_among(read.members, read.logs):
+            return False  # an election would choose between their histories
+        verb = self.recovery.options.verb
+        unable = read.damage.keys() | (read.failures.keys() - read.logs.keys())
+        refusal = majority_refusal(self.inputs, verb, self.lost, unable)
+        if refusal is None or read.terms.old.id != self.inputs.recorded.cluster_id:
+            return False
+        interrupted = unfinished(read.terms.state)
+        if interrupted is not None and interrupted.started and interrupted.verb in RECOVERIES:
+            return True
+        if verb == RECOVER_DATA and read.copy_errors:
+            raise next(iter(read.copy_errors.values()))  # such data is not known to be sound
+        raise refusal.error
+
+    async def survey(self, decision: SourceDecision) -> LossSurvey:
+        """Begin the list of copies. Volumes are searched only if no member has given data."""
+        survey = await start_survey(self.context, self.inputs)
+        has_data = decision.member or decision.rivals
+        survey.reads_volumes = self.context.lock is not None and not has_data
+        return survey
 
 
 @contextmanager
@@ -544,18 +564,8 @@ def save_given_up(chosen: ChosenSource, context: ClusterContext) -> None:
     """Save the snapshots of the histories that are given up, encrypted like the backups."""
     keyring = Keyring.of(context.wanted, context.state)
     for copy in chosen.decision.given_up:
-        plain, path = Path(copy.salvaged.source.path), chosen.saved_in[copy.name]
+        plain, path = Path(copy.salvaged.source.path), set_aside_path(context.state, copy)
         if not path.exists():
             keep_snapshot(
                 plain, path, keyring.sealing(), context.wanted.name, plain_name(copy.name)
             )
-
-
-def still_lost(
-    inputs: PlanningInput, options: RestoreOptions, earlier: OldLogs | None
-) -> tuple[str, ...]:
-    """Return the members declared lost, except those that are back with newer writes."""
-    if earlier is None:
-        return options.lost
-    back = dict(earlier.ahead).keys() & inputs.observed.reachable
-    return tuple(name for name in options.lost if name not in back)

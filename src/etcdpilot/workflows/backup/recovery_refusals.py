@@ -1,16 +1,14 @@
-"""Words the refusals of a recovery: no usable data, separate histories, or lost writes."""
+"""Words the refusals of a recovery: no usable data, another choice, or lost writes."""
 
 from collections.abc import Collection
 from copy import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.code_names import SPLIT_BRAIN, WOULD_LOSE_WRITES
+from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.lost_writes import LossKind
-from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.reports.copies import DataCopy, as_shown
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.units import plural
+from etcdpilot.planning.repair.source import SourceWish, choose
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import unfinished
@@ -20,15 +18,14 @@ from etcdpilot.workflows.backup.source_choice import ChosenSource
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 
 
-def require_data(chosen: ChosenSource, lost: tuple[str, ...]) -> None:
+def require_data(read: SalvagedCopies, wish: SourceWish, lost: tuple[str, ...]) -> None:
     """Raise ClusterFailed without usable data, and SpecError if the named member has none.
 
     A chosen backup counts as usable data if a member has a log. `lost` is for the advised
     `restore`.
     """
-    read, named = chosen.read, chosen.wish.member
-    survivors = read.members
-    if not (survivors or (chosen.decision.chosen and read.logs)):
+    survivors, named = read.members, wish.member
+    if not (survivors or (read.logs and choose(read, wish).chosen)):
         restore = Command("restore latest").option("--lost", *lost)
         raise ClusterFailed(
             "None of the survivors' data can be used.",
@@ -121,29 +118,6 @@ def require_same_choice(state: StateFolder, named: Collection[str]) -> None:
                 ),
                 code="REF-001",
             )
-
-
-def choice_refusal(choices: Collection[DataCopy], options: RestoreOptions) -> Refused:
-    """Return the refusal that lists separate histories, each with the command that keeps it.
-
-    A person must choose, because the longer history need not be the right one.
-    """
-    summaries, commands = [], []
-    for survivor in choices:
-        summaries.append(
-            f"{survivor.name}: {plural(survivor.salvaged.certain or 0, 'certain key')}, "
-            f"last revision {survivor.salvaged.revision}, raft index {survivor.salvaged.index}"
-        )
-        commands.append(recovery_command(options, survivor.name))
-    refusal = Refusal(
-        "The members have separate histories, which etcd cannot merge.",
-        "\n".join(summaries),
-        Remedy("Choose the data to keep:", *commands),
-        SPLIT_BRAIN,
-        recovery=recovery_command(options, None),
-    )
-    copies = [as_shown(survivor)._asdict() for survivor in choices]
-    return refusal.error.with_facts(copies=copies)
 
 
 def copy_failure_advice(read: SalvagedCopies) -> Remedy:

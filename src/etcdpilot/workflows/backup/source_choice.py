@@ -1,28 +1,42 @@
-"""Chooses the data of every recovery and rebuild, and reports what that choice would lose.
+"""Chooses the data of every recovery and rebuild, with or without a cluster file.
 
-`survivors.py` reads the copies, and the pure `choose` decides. The callers show it, and ask.
+`SourceChooser.choose` has the order. A platform supplies a `SurvivorSite`, `survivors.py` reads
+the copies there, and the pure `choose` decides.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from copy import replace
+from dataclasses import dataclass
 from itertools import permutations
 from pathlib import Path
+from typing import Protocol
 
 from msgspec import Struct
 
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA, SPLIT_BRAIN
 from etcdpilot.model.consent import Consent
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, LossReport
 from etcdpilot.model.lost_writes import lacking
-from etcdpilot.model.reports.copies import Copies, DataCopy
+from etcdpilot.model.next_step import Topic
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.reports.clearance import Clearance, open_topic
+from etcdpilot.model.reports.copies import Copies, DataCopy, as_shown
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.steps.step_facts import DataEffect
+from etcdpilot.model.units import plural
 from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, choose
-from etcdpilot.workflows.backup.losses import copy_of_source, require_named_source
+from etcdpilot.workflows.backup.losses import (
+    copy_of_source,
+    offering_kept_copies,
+    require_named_source,
+)
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.context.loss_survey import LossSurvey
 
@@ -52,35 +66,159 @@ class ChosenSource(Struct, frozen=True):
             require_named_source(self.loss, way_to_name(chosen.name))
 
 
-async def choose_source(
-    read: SalvagedCopies,
-    wish: SourceWish,
-    consent: Consent,
-    survey: LossSurvey,
-    way_to_use: Callable[[str], Command],
-    shown: ChosenSource | None = None,
-) -> ChosenSource:
-    """Decide from which copy the cluster is built, and compare that with all that may have more.
+class SurvivorSite(Protocol):
+    """Is one platform to the choice of a source: where its data is, and what else it has seen."""
 
-    `way_to_use` gives the command that takes a kept copy instead. The report of a choice that was
-    `shown` holds if the loss is the same: a new one would prolong the outage.
+    async def read(self, named: str | None) -> SalvagedCopies:
+        """Salvage the members' data, and read the backups that may help the `named` member."""
+
+    async def wish(self, read: SalvagedCopies, named: str | None, consent: Consent) -> SourceWish:
+        """Return what the user's options and answers mean for this data."""
+
+    async def is_needed(self, read: SalvagedCopies, wish: SourceWish) -> bool:
+        """Tell whether a rebuild is still needed. Raise an error if this data allows none."""
+
+    async def survey(self, decision: SourceDecision) -> LossSurvey:
+        """Begin the list of copies, with the sites of kept ones and the members that may serve."""
+
+
+@dataclass
+class SourceChooser:
+    """Chooses the data of one recovery or rebuild, and keeps the user's consent to its losses.
+
+    Only a name gives up a history, and no option chooses between a backup and a newer kept copy.
+    The caller asks about lost writes together with all else that its plan needs. If it does not,
+    the gate refuses the `clearance`.
     """
-    decision = choose(read, wish)
-    if decision.takes_file and (file := read.base):
-        terms = Terms(manifest=file.manifest, without_checksum=True)
-        source = await verify_source(file.path, file.name, terms, read.terms.floor)
-        decision = decision.with_file(source)
-        if wish.insists:  # each write until the stop would make it a new question
-            decision = replace(decision, lost=decision.lost[:1])
-    if shown and decision.source and decision.loss.writes == shown.decision.loss.writes:
-        return ChosenSource(read, wish, decision, shown.loss)
 
-    await add_salvaged(survey, read)
-    await survey.add_kept()
-    loss = await loss_by_decision(survey, read, decision, way_to_use)
-    is_limited = consent.shown is not None and not decision.rivals
-    loss = replace(loss, follows_table=True, conflicts=tuple(read.conflicts), asks_again=is_limited)
-    return ChosenSource(read, wish, with_kept_losses(decision, loss), loss)
+    named: str | None  # the member whose data the user wants
+    consent: Consent
+    has_loss_option: bool  # --accept-data-loss, with which nobody is asked
+    again: Command  # the user's command, without --member
+    way_to_use: Callable[[str], Command]  # a kept copy instead
+    way_to_name: Callable[[str], Remedy]  # a stored copy as the source
+    show: Callable[[ChosenSource, DataCopy | None], None]  # all copies, and the one that is used
+    ask: Callable[[Refused], Consent] | None = None  # for a history; None: the refusal is raised
+    chosen: ChosenSource | None = None  # the last choice
+
+    @property
+    def decision(self) -> SourceDecision:
+        """Return the last decision. A rebuild that only has to be finished has an empty one."""
+        return self.chosen.decision if self.chosen else SourceDecision()
+
+    @property
+    def clearance(self) -> Clearance:
+        """Return what the choice loses and what the user has allowed, for the gate to compare."""
+        return Clearance(DataEffect.ABANDONS, self.decision.loss, self.consent)
+
+    @property
+    def lacks_consent(self) -> bool:
+        """Tell whether the choice loses writes that the user has not accepted."""
+        return open_topic(self.decision.loss, self.consent) is not None
+
+    async def choose(self, site: SurvivorSite) -> ChosenSource | None:
+        """Read the survivors, settle the history, and show the copy that loses least.
+
+        Return None if no rebuild is needed any more. A further call shows only a different loss.
+        """
+        read = await site.read(self.named)
+        wish = await site.wish(read, self.named, self.consent)
+        if not await self.is_needed(site, read, wish):
+            return None
+        if open_topic(choose(read, wish).loss, self.consent) is Topic.HISTORY:
+            await self.ask_for_history(site, read, wish)
+            wish = await site.wish(read, self.named, self.consent)
+
+        shown = self.chosen
+        chosen = self.chosen = await self.compared(site, read, wish, shown)
+        if shown is None or chosen.loss is not shown.loss:
+            self.show(chosen, None if chosen.decision.takes_file else chosen.decision.chosen)
+        if shown is None and self.has_loss_option:
+            chosen.require_named_backup(self.way_to_name)
+        return chosen
+
+    async def is_needed(self, site: SurvivorSite, read: SalvagedCopies, wish: SourceWish) -> bool:
+        """Ask the site. Show the copies before its error, and offer kept ones for missing data."""
+        try:
+            return await site.is_needed(read, wish)
+        except EtcdpilotError as error:
+            chosen = await self.compared(site, read, wish, None)
+            self.show(chosen, None)
+            is_without_data = isinstance(error, Refused) and error.code == NO_MEMBER_HAS_DATA
+            if is_without_data or "no_data" in error.facts:
+                raise offering_kept_copies(error, chosen.loss) from None
+            raise
+
+    async def ask_for_history(
+        self, site: SurvivorSite, read: SalvagedCopies, wish: SourceWish
+    ) -> None:
+        """Compare the separate histories, and have a person name the one that is kept.
+
+        Only members with writes are offered, unless none has any. The answer covers the writes of
+        the others that were shown.
+        """
+        undecided = wish if choose(read, wish).rivals else SourceWish(is_split=True)
+        chosen = await self.compared(site, read, undecided, None)
+        self.show(chosen, None)
+        written = [member for member in read.members if not member.has_no_write]
+        refusal = choice_refusal(written or list(read.members), self.again).with_loss(chosen.loss)
+        if self.ask is None:
+            raise refusal
+        answer = self.ask(refusal)
+        self.named = answer.keeps[0]
+        self.consent = replace(
+            self.consent, keeps=answer.keeps, shown=answer.shown, is_presumed=False
+        )
+
+    async def compared(
+        self, site: SurvivorSite, read: SalvagedCopies, wish: SourceWish, shown: ChosenSource | None
+    ) -> ChosenSource:
+        """Decide by this wish, and compare the chosen copy with all that may have more.
+
+        The report of a choice that was `shown` holds if the loss is the same: a new one would
+        prolong the outage.
+        """
+        decision = choose(read, wish)
+        if decision.takes_file and (file := read.base):
+            terms = Terms(manifest=file.manifest, without_checksum=True)
+            source = await verify_source(file.path, file.name, terms, read.terms.floor)
+            decision = decision.with_file(source)
+            if wish.insists:  # each write until the stop would make it a new question
+                decision = replace(decision, lost=decision.lost[:1])
+        if shown and decision.source and decision.loss.writes == shown.decision.loss.writes:
+            return ChosenSource(read, wish, decision, shown.loss)
+
+        survey = await site.survey(decision)
+        await add_salvaged(survey, read)
+        await survey.add_kept()
+        loss = await loss_by_decision(survey, read, decision, self.way_to_use)
+        is_limited = self.consent.shown is not None and not decision.rivals
+        conflicts = tuple(read.conflicts)
+        loss = replace(loss, follows_table=True, conflicts=conflicts, asks_again=is_limited)
+        return ChosenSource(read, wish, with_kept_losses(decision, loss), loss)
+
+
+def choice_refusal(choices: Sequence[DataCopy], recovery: Command) -> Refused:
+    """Return the refusal that lists separate histories, each with the command that keeps it.
+
+    A person must choose, because the longer history need not be the right one.
+    """
+    summaries, commands = [], []
+    for survivor in choices:
+        summaries.append(
+            f"{survivor.name}: {plural(survivor.salvaged.certain or 0, 'certain key')}, "
+            f"last revision {survivor.salvaged.revision}, raft index {survivor.salvaged.index}"
+        )
+        commands.append(recovery.option("--member", survivor.name))
+    refusal = Refusal(
+        "The members have separate histories, which etcd cannot merge.",
+        "\n".join(summaries),
+        Remedy("Choose the data to keep:", *commands),
+        SPLIT_BRAIN,
+        recovery=recovery,
+    )
+    copies = [as_shown(survivor)._asdict() for survivor in choices]
+    return refusal.error.with_facts(copies=copies)
 
 
 async def add_salvaged(survey: LossSurvey, read: SalvagedCopies) -> None:

@@ -140,6 +140,7 @@ async def salvage_copies(request: SalvageRequest) -> SalvagedCopies:
         {member.name: member.v2_keys for member in members if member.v2_keys is not None},
         conflicts=conflicts,
         unread=unread_copies(stores),
+        uncopied=[member.name for member in members if member.copy_error and member.failure],
         terms=request.terms,
         stores=stores,
         base=request.base,

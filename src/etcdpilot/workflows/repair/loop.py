@@ -6,7 +6,6 @@ Clients wait while modules load, so those of other platforms and of losses load 
 
 import asyncio
 import time
-from collections.abc import Iterator
 from copy import replace
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -24,7 +23,6 @@ from etcdpilot.model.code_names import (
     KEYS_UNREAD,
     WOULD_LOSE_WRITES,
 )
-from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import (
     Busy,
     ClusterFailed,
@@ -45,10 +43,10 @@ from etcdpilot.model.next_step import (
     ManualTask,
     Means,
     NextStep,
-    Option,
     Question,
     Repair,
     Topic,
+    late_question,
     moves_in,
     notes_in,
     unless_circular,
@@ -415,9 +413,9 @@ class RepairLoop:
         """Ask what only the copies of the data have shown: a loss, or separate histories."""
         topic, text = LATE_TOPICS[refusal.code], f"{refusal.what}\n{refusal.why}"
         if repair.move.cure in REBUILDS:
-            answers = tuple(late_answers(refusal, repair, topic))
-            question = Question(repair.cause, topic, text, answers, loss=refusal.loss)
-            answer = self.run.answer(question) if answers else repair
+            answer = repair
+            if refusal.recovery and refusal.recovery.verb in RECOVERIES and repair.request:
+                answer = self.run.answer(late_question(refusal, repair, topic))
             if answer == repair:
                 self.run.show_loss(refusal.loss)
                 raise refusal
@@ -497,26 +495,3 @@ def may_pass_by_itself(step: NextStep) -> bool:
     if isinstance(step, Repair):
         return step.needs_settled_members
     return not (isinstance(step, Question) and step.cause.rule == DATABASE_NEARLY_FULL)
-
-
-def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Repair]:
-    """Yield the refused recovery again: with each choice of a member, or with the consent."""
-    recovery = refusal.recovery
-    if recovery is None or recovery.verb not in RECOVERIES or repair.request is None:
-        return
-
-    def again_with(option: Option, label: str) -> Repair:
-        """Return the refused repair, with this option added to its recovery command."""
-        command = recovery.plus("{}", option)
-        remedy = Remedy(label, command)
-        return replace(repair, remedy=remedy, command=command, is_offered=True, options=(option,))
-
-    if topic is not Topic.HISTORY:
-        answer = again_with(ACCEPT_LOSS, "Rebuild the cluster all the same:")
-        yield replace(answer, shown_loss=refusal.lost)
-        return
-    shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
-    for copy in shown:
-        answer = again_with(("--member", copy.name), f"Keep the data of {copy.name}:")
-        request = replace(repair.request, member=copy.name)
-        yield replace(answer, request=request, consent=Consent(shown=shown))

@@ -1,11 +1,15 @@
 """Builds runs of `repair`, with and without a person who answers."""
 
+from contextlib import AsyncExitStack
 from unittest.mock import AsyncMock, MagicMock, Mock
 
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.rejoin_steps import AwaitVote
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
+from etcdpilot.workflows.repair.rebuild.preparation import Preparation, source_chooser
+from etcdpilot.workflows.repair.rebuild.survivor_files import SurvivorFiles
 from tests.unit.workflows.repair.broken_clusters import outcome
 
 
@@ -29,6 +33,12 @@ def attended(options="", **changes):
 def asked(run):
     """Name the options that would have answered each question of the run."""
     return [outcome(call.args[0]) for call in run.user.ask.call_args_list]
+
+
+def preparation_of(site, run, repair, work):
+    """Return the preparation of a rebuild in place that reads into the folder `work`."""
+    files = SurvivorFiles(site, run, work, AsyncExitStack(), repair.stops_quorum)
+    return Preparation(site, run, repair, files, source_chooser(run, repair), LeftOutWatch(site))
 
 
 async def wait_for_unstarted(volume):

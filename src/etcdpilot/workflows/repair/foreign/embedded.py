@@ -42,8 +42,8 @@ from etcdpilot.workflows.context.kept_copies import SET_ASIDE_FOLDER
 from etcdpilot.workflows.repair.foreign.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign.stopped_data import has_active_unit
 from etcdpilot.workflows.repair.interface import Attempts, RepairRun
+from etcdpilot.workflows.repair.rebuild.preparation import Choice, preparing
 from etcdpilot.workflows.repair.rebuild.site import EMBEDDED, RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
 from etcdpilot.workflows.repair.report import RepairReport
 
 # $1 the name of a file that was sent.
@@ -137,12 +137,12 @@ class EmbeddedMembers(ForeignMembers):
             for name, each in self.hosts.items()
         }
         site = replace(self.site(data, self, EMBEDDED, run), is_needed=self.is_still_stopped)
-        async with choosing(site, run, repair) as chooser:
-            choice = await chooser.choose()
+        async with preparing(site, run, repair) as preparation:
+            choice = await preparation.choose()
             if choice and not run.dry_run:
                 # The steps that the user takes abandon the data of all members.
                 affected = AffectedMembers(abandoned=frozenset(data))
-                if refusal := clearance_refusal(affected, chooser.clearance):
+                if refusal := clearance_refusal(affected, preparation.source.clearance):
                     raise refusal.error
                 raise await self.send_snapshot(choice, site, run)
 

@@ -37,8 +37,8 @@ from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.change.machine_locks import volumes_locked
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.in_place import rebuild_in_place
+from etcdpilot.workflows.repair.rebuild.preparation import Choice
 from etcdpilot.workflows.repair.rebuild.site import DIRECTORY, PeerUrls, RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Choice
 
 QUIET_SECONDS = 20  # longer than the usual pauses between restarts
 UNIT_STATE = 'systemctl is-active -- "$1" || :'

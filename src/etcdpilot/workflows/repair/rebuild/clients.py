@@ -19,8 +19,8 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.cluster import Cluster
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild.preparation import Choice
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Choice
 
 START_SECONDS = 300
 LOOK_SECONDS = 0.25

@@ -26,8 +26,8 @@ from etcdpilot.workflows.change.machine_locks import machines_locked
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.plans_on_files import FileExecutor, executor_of, require_cleared
 from etcdpilot.workflows.repair.rebuild import clients, files
+from etcdpilot.workflows.repair.rebuild.preparation import Choice, preparing
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Choice, choosing
 from etcdpilot.workflows.repair.rebuild.steps import RebuildSteps
 
 
@@ -41,8 +41,8 @@ async def rebuild_in_place(
     async with AsyncExitStack() as stack:
         hosts = () if run.dry_run else site.guarded("host locks").values()
         locks = await stack.enter_async_context(machines_locked(each.machine for each in hosts))
-        chooser = await stack.enter_async_context(choosing(site, run, repair))
-        steps = RebuildSteps(site, run, state, chooser, await files.look(site.members))
+        preparation = await stack.enter_async_context(preparing(site, run, repair))
+        steps = RebuildSteps(site, run, state, preparation, await files.look(site.members))
         confirm = site.confirm_lock or locks.confirm
         executor = stack.enter_context(executor_of(steps.take, run, state, confirm))
         seen = input_of(site, steps.before)
@@ -56,7 +56,9 @@ async def rebuild_in_place(
             return None
         if plan := finishing_plan(seen):
             await refuse_other_choice(run, state, steps.staged)
-            is_done = await executor.agree(plan, chooser.clearance) and await executor.follow(plan)
+            is_done = await executor.agree(
+                plan, preparation.source.clearance
+            ) and await executor.follow(plan)
         else:
             is_done = await rebuild_anew(seen, steps, executor)
         if not is_done:
@@ -87,31 +89,35 @@ async def rebuild_anew(seen: RebuildInput, steps: RebuildSteps, executor: FileEx
 
     A failure before the first block is taken back.
     """
-    chooser = steps.chooser
+    preparation = steps.preparation
 
     def planned() -> Plan:
         """Plan for the present choice."""
         source, cluster_id = steps.new_cluster()
-        return rebuild_plan(seen, source, cluster_id, is_stopped=chooser.has_stopped)
+        return rebuild_plan(seen, source, cluster_id, is_stopped=preparation.files.has_stopped)
 
-    steps.choice = await chooser.choose()
-    if steps.choice is None or not await executor.agree(plan := planned(), chooser.clearance):
+    steps.choice = await preparation.choose()
+    if steps.choice is None or not await executor.agree(
+        plan := planned(), preparation.source.clearance
+    ):
         return False
     try:
         if await executor.follow(plan):
             return True
-        if not chooser.has_stopped:  # the old cluster has its quorum back
+        if not preparation.files.has_stopped:  # the old cluster has its quorum back
             await steps.take_back()
             return False
-        # The stopped members have newer data. The chooser has asked about any further loss.
-        require_cleared(plan := planned(), chooser.clearance)
+        # The stopped members have newer data. The preparation has asked about any further loss.
+        require_cleared(plan := planned(), preparation.source.clearance)
         return await executor.follow(plan)
     except EtcdpilotError:
         if not steps.has_blocked:
             await steps.take_back()
         raise
     except asyncio.CancelledError:
-        if not chooser.has_stopped:  # the cluster may serve on, and no later command would clean up
+        if (
+            not preparation.files.has_stopped
+        ):  # the cluster may serve on, and no later command would clean up
             with suppress(EtcdpilotError):
                 await steps.take_back()
         raise

@@ -35,8 +35,8 @@ from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import clients, files
+from etcdpilot.workflows.repair.rebuild.preparation import Choice, Preparation
 from etcdpilot.workflows.repair.rebuild.site import RebuildSite
-from etcdpilot.workflows.repair.rebuild.source import Choice, Chooser
 
 
 @dataclass
@@ -46,7 +46,7 @@ class RebuildSteps:
     site: RebuildSite
     run: RepairRun
     state: LockedState
-    chooser: Chooser
+    preparation: Preparation
     before: States  # at the first look
     choice: Choice | None = None  # None if an interrupted rebuild is finished or called off
     token: str = field(default_factory=secrets.token_hex)  # the new IDs follow from it
@@ -103,31 +103,31 @@ class RebuildSteps:
         """Return the name of the chosen source, and the ID of the cluster that it founds."""
         new = self.chosen.new
         cluster_id, _ = identity_of(new.peer_urls, self.token)
-        return self.chooser.source_name, new.kept.cluster.cluster_id if new.kept else cluster_id
+        return self.preparation.source_name, new.kept.cluster.cluster_id if new.kept else cluster_id
 
     async def stop_empty(self, names: tuple[str, ...]) -> bool:
         """Stop these members without data. Return False if the rebuild is no longer needed."""
         if not await self.site.is_needed(self.chosen.survivors):
             return False
-        self.chooser.left_out.begin()
+        self.preparation.left_out.begin()
         self.stopped_first = names
         await self.stop_in_order(names)
         return True
 
     async def stage(self) -> bool:
         """Write the new files beside the old ones. Return False if they are no longer needed."""
-        chooser, choice = self.chooser, self.chosen
-        chooser.left_out.begin()  # the timeout of a host that is off passes meanwhile
+        preparation, choice = self.preparation, self.chosen
+        preparation.left_out.begin()  # the timeout of a host that is off passes meanwhile
         states = self.at_stop or self.before
-        digest = choice.new.digest if chooser.decision.takes_file else ""
-        origin = DataOrigin(chooser.source_name, digest)
-        self.stamp = await files.stage(choice.new, self.token, origin, chooser.disks, states)
-        has_asked = chooser.has_stopped or bool(self.stopped_first)
+        digest = choice.new.digest if preparation.source.decision.takes_file else ""
+        origin = DataOrigin(preparation.source_name, digest)
+        self.stamp = await files.stage(choice.new, self.token, origin, preparation.disks, states)
+        has_asked = preparation.files.has_stopped or bool(self.stopped_first)
         return has_asked or await self.site.is_needed(choice.survivors)
 
     async def stop(self) -> None:
         """Save the v2 keys, make the edits that the start needs, and stop all members."""
-        self.chooser.has_stopped = True
+        self.preparation.files.has_stopped = True
         await clients.export_v2_keys(self.site, self.chosen, self.run, self.state)
         await self.make_edits()
         await self.stop_in_order(self.site.members.keys() - self.stopped_first)
@@ -167,8 +167,8 @@ class RebuildSteps:
         staged = self.chosen.new
         self.at_stop = await files.look(self.site.members)
         if not files.are_unchanged(self.before, self.at_stop):
-            self.choice = await self.chooser.choose() or self.choice
-        self.chooser.discard_mirrors()
+            self.choice = await self.preparation.choose() or self.choice
+        self.preparation.files.discard_mirrors()
         if any(each.stamp != self.stamp for each in self.at_stop.values()):
             return False  # a start script has emptied the directory
         if not staged.stands_for(self.chosen.new):
@@ -180,7 +180,7 @@ class RebuildSteps:
         """Look a last time, and block all starts. After the last block, the only way is forward."""
         site = self.site
         if self.choice is not None:
-            await self.chooser.left_out.require_still_lost()
+            await self.preparation.left_out.require_still_lost()
             now = await files.look(site.members)
             require_untouched(self.at_stop, now, self.stamp)
             self.staged = now
@@ -200,7 +200,7 @@ class RebuildSteps:
         old_data = sides_of_survivors(self.chosen.survivors.members)
         if self.run.verb != "repair":
             old_data = [replace(each, command=self.run.verb) for each in old_data]
-        judged, source = self.site.members, self.chooser.source_name
+        judged, source = self.site.members, self.preparation.source_name
         note_given_up(self.state, old_data, datetime.now(UTC), judged, source)
 
     async def swap(self) -> None:

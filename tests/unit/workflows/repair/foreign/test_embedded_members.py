@@ -14,7 +14,7 @@ from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.workflows.repair.foreign.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.rebuild.source import Chooser
+from etcdpilot.workflows.repair.rebuild.preparation import Preparation
 from tests.unit.data_copies import salvaged
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases, refused_if
@@ -99,8 +99,8 @@ async def test_a_snapshot_reaches_a_host_only_if_all_are_stopped(
     monkeypatch, unit, dry_run, is_read, is_sent
 ):
     platform = servers(unit)
-    monkeypatch.setattr(Chooser, "choose", AsyncMock())
+    monkeypatch.setattr(Preparation, "choose", AsyncMock())
     platform.send_snapshot = AsyncMock(return_value=LeftUnhealthy("Restore it."))
     with suppress(Refused, LeftUnhealthy):
         await platform.carry_out(BUILD, unattended(dry_run=dry_run))
-    assert (Chooser.choose.called, platform.send_snapshot.called) == (is_read, is_sent)
+    assert (Preparation.choose.called, platform.send_snapshot.called) == (is_read, is_sent)

@@ -1,7 +1,7 @@
 """Which data a rebuild in place takes, and which option each of its losses needs."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack, nullcontext
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -25,8 +25,7 @@ from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.workflows.backup import source_choice
 from etcdpilot.workflows.backup.survivors import SalvagedCopies
 from etcdpilot.workflows.context.inventory import Inventory
-from etcdpilot.workflows.repair.rebuild import files, source
-from etcdpilot.workflows.repair.rebuild.left_out_watch import LeftOutWatch
+from etcdpilot.workflows.repair.rebuild import files, survivor_files
 from etcdpilot.workflows.repair.rebuild.new_cluster import entry_of
 from etcdpilot.workflows.repair.rebuild.site import CHART, CONTAINERS, DIRECTORY, RebuildSite
 from tests.unit.data_copies import changed, copies_of, data_copy, salvaged
@@ -34,7 +33,7 @@ from tests.unit.doctor_evidence import ENTRIES, entry
 from tests.unit.start_evidence import seen
 from tests.unit.tables import cases, refused_if
 from tests.unit.workflows.repair.broken_clusters import fault
-from tests.unit.workflows.repair.runs import asked, attended, unattended
+from tests.unit.workflows.repair.runs import asked, attended, preparation_of, unattended
 
 EVERY_OPTION = (
     "--rebuild",
@@ -99,7 +98,7 @@ def change_for(monkeypatch, tmp_path, probe):
     monkeypatch.setattr(files.Disks, "require_room_for", AsyncMock())
 
     def build(disks, run, **answer):
-        monkeypatch.setattr(source, "salvage_copies", disks.salvage)
+        monkeypatch.setattr(survivor_files, "salvage_copies", disks.salvage)
         run.backup = BACKUP.name if disks.has_backup else None
         run.user.open_backup = lambda name: nullcontext(BackupInput(Path(name), name))
         places = [seen(number + 1).location for number in range(disks.members)]
@@ -109,7 +108,7 @@ def change_for(monkeypatch, tmp_path, probe):
             RebuildSite(members, None, rules, AsyncMock()),
             Repair(fault(), Remedy(), **answer),
         )
-        return source.Chooser(site, run, repair, tmp_path, AsyncExitStack(), LeftOutWatch(site))
+        return preparation_of(site, run, repair, tmp_path)
 
     return build
 
@@ -285,7 +284,7 @@ async def test_a_disk_that_fails_only_after_the_plan_is_not_passed(change_for):
     disks = Disks()
     chooser = change_for(disks, unattended(f"--rebuild {LOSS}"))
     await chooser.choose()
-    chooser.has_stopped, disks.uncopied = True, {"m1": HostFailed("h1", "Timeout.")}
+    chooser.files.has_stopped, disks.uncopied = True, {"m1": HostFailed("h1", "Timeout.")}
     with pytest.raises(HostFailed, match="Timeout"):
         await chooser.choose()
 
@@ -319,9 +318,11 @@ async def test_where_the_peer_url_of_a_member_comes_from(change_for, trusts_opti
 
 async def test_a_member_that_only_answers_counts_as_running(change_for, monkeypatch):
     change = change_for(Disks(members=2), unattended())
-    monkeypatch.setattr(source, "salvage_copies", salvage := AsyncMock(side_effect=Disks().salvage))
+    monkeypatch.setattr(
+        survivor_files, "salvage_copies", salvage := AsyncMock(side_effect=Disks().salvage)
+    )
     change.site.running = ("m1",)
-    await change.read()
+    await change.files.read(None)
     assert [member.runs for member in salvage.call_args.args[0].members] == [True, False]
 
 
