@@ -17,10 +17,10 @@ from etcdpilot.console.repair import terminal as repair_terminal
 from etcdpilot.console.results import backups, external_members, maintenance
 from etcdpilot.console.selecting.invocation import Invocation
 from etcdpilot.model import advice as advice_model
-from etcdpilot.model import printed_advice
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.next_step import next_action
+from etcdpilot.model.reports import diagnosis as diagnosis_model
 
 
 @dataclass
@@ -109,7 +109,7 @@ PRINTERS = (
     (report, "report_text", "results", moves_document),
     (diagnosis, "next_step_text", "steps", documents.next_step_document),
     (status, "findings_text", "problems", worst_finding),
-    (printed_advice, "notes_in", "recipes", recipe_document),
+    (diagnosis_model, "notes_in", "recipes", recipe_document),
     (plans.ProgressPrinter, "show", "events", event_document),
     (external_members, "start_text", "events", external_members.start_document),
     (backups, "saved_text", "results", backups.saved_document),

@@ -22,6 +22,7 @@ from etcdpilot.model.advice import (
 )
 from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
 from etcdpilot.model.edits import MemberEdit, Rejoin
+from etcdpilot.model.facts import EXPIRED_CA, FULL, LOCKED_OUT, LOST_QUORUM
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.lost_writes import Loss
 from etcdpilot.model.repair_picture import Cure, Move
@@ -37,6 +38,12 @@ REPAIR = Command("repair")
 ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
 # People are told to run `repair` in place of these. `next_step` in JSON has them.
 SINGLE_REPAIRS = ("recover nospace", "recover quorum", "pki rescue")
+SINGLE_CURES = {
+    FULL: "Make room in the database, and allow writes again",
+    LOST_QUORUM: "Rebuild the cluster from the members that have data",
+    LOCKED_OUT: "Restart the members with new certificates",
+    EXPIRED_CA: "Create a new CA, which issues all certificates again",
+}
 USE_REPAIR = "Repair the cluster: " + REPAIR
 NO_SAFE_REJOIN = (
     "Beside a single voter, a rejoin races with the start script, and can cost the quorum."
@@ -431,6 +438,21 @@ def next_action(step: NextStep) -> Remedy:
     """
     repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
     return repair if is_by_hand(step) and not step.cause.is_intended else step.remedy
+
+
+def for_people(finding: Finding, step: NextStep | None = None) -> Remedy:
+    """Return the advice of a finding, or `repair` for an ailment that a single repair cures.
+
+    A warning keeps its own, because `repair` does not act on it. So does a finding whose command
+    the next step leaves to a person.
+    """
+    own, ailment = Remedy(finding.remedy), finding.facts.ailment
+    if ailment not in SINGLE_CURES or not finding.severity.is_bad:
+        return own
+    is_task = isinstance(step, ManualTask) and ailment.command in step.remedy.commands
+    if is_task or ailment.command not in own.commands:
+        return own
+    return Remedy(notes_in(own), f"{SINGLE_CURES[ailment]}: " + REPAIR)
 
 
 def covers(step: NextStep | None, finding: Finding) -> bool:

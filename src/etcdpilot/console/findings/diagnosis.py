@@ -22,7 +22,6 @@ from etcdpilot.model.code_names import NO_MEMBER_ANSWERS, NO_QUORUM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, ManualTask, is_repairable, next_action
-from etcdpilot.model.printed_advice import left_to_do
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.finding_groups import (
     FindingGroup,
@@ -252,8 +251,7 @@ def group_text(group: FindingGroup, diagnosis: Diagnosis) -> str:
 
 def tasks_for(findings: Sequence[Finding], diagnosis: Diagnosis) -> Remedy:
     """Join the remedies of findings, without what the next step at the end of the screen says."""
-    step, manager = diagnosis.next_step, diagnosis.evidence.manager
-    remedies = [left_to_do(finding, step, manager) for finding in findings]
+    step, remedies = diagnosis.next_step, list(map(diagnosis.tasks_in, findings))
     if step is not None and REPAIR in next_action(step).commands:
         remedies = [without_repair(each) for each in remedies if each != step.remedy]
     joined = Remedy(*dict.fromkeys(remedies))

@@ -20,7 +20,6 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.printed_advice import NEXT_STEP
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.member_blocks import block_lines
@@ -59,8 +58,8 @@ def markdown_report(diagnosis: Diagnosis) -> str:
     for finding in diagnosis.findings:
         parts.append(f"## {heading(finding)}")
         parts += [text for text in (finding.what, finding.why) if text]
-        if advice := diagnosis.advice_for(finding):
-            parts.append(f"**What to do:** {shown(advice).removeprefix(NEXT_STEP)}")
+        if advice := diagnosis.advice_for(finding, label=""):
+            parts.append(f"**What to do:** {shown(advice)}")
     for block in evidence_blocks(evidence):
         parts.append("\n".join(f"    {line}" for line in block))
     rows = [HEADS, ("---",) * len(HEADS)]
@@ -97,7 +96,7 @@ def html_report(diagnosis: Diagnosis) -> str:
         f"<h1>{escape(clean(title(evidence)))}</h1>",
         f"<p>{escape(counted(diagnosis))}; {escape(quorum_text(diagnosis.quorum))}</p>",
         f"<ul>{answers}</ul>",
-        *(html_finding(each, diagnosis.advice_for(each)) for each in diagnosis.findings),
+        *(html_finding(each, diagnosis.advice_for(each, label="")) for each in diagnosis.findings),
         *(html_block(each) for each in evidence_blocks(evidence)),
         "<h2>Members</h2>",
         f"<table><tr>{head}</tr>{rows}</table>",
@@ -133,8 +132,7 @@ def html_finding(finding: Finding, advice: Advice) -> str:
     severity = finding.severity.value
     paragraphs = [finding.what, finding.why]
     text = "".join(f"<p>{marked_up(each)}</p>" for each in paragraphs if each)
-    todo = marked_up(advice).removeprefix(NEXT_STEP)
-    remedy = f"<p><b>What to do:</b> {todo}</p>" if advice else ""
+    remedy = f"<p><b>What to do:</b> {marked_up(advice)}</p>" if advice else ""
     where = escape(clean(finding.where))
     return (
         f'<section class="{severity}"><p><span class="label">{severity.capitalize()}: {where}</span> '

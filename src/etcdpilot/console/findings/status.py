@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from copy import replace
+
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
@@ -11,9 +13,9 @@ from etcdpilot.model.next_step import (
     NextStep,
     next_action,
 )
-from etcdpilot.model.printed_advice import left_to_do, notes_of
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
+from etcdpilot.model.reports.diagnosis import notes_of
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Quorum
@@ -94,10 +96,9 @@ def findings_text(status: Status) -> str:
     first, *others = status.findings
     urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
     step = status.next_step
-    evidence = status.diagnosis.evidence if status.diagnosis else None
     own = first.remedy if step is None else ""
-    if step and evidence and not evidence.managed:
-        own = left_to_do(first, step, evidence.manager)
+    if step and status.diagnosis and not status.diagnosis.evidence.managed:
+        own = replace(status.diagnosis, next_step=step).tasks_in(first)
     lines = [
         headline(first),
         wrapped("  ", clean(first.why)) if first.why else "",

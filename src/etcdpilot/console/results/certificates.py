@@ -13,7 +13,7 @@ from etcdpilot.console.text import clean, columns, mark, marked, more_about
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.printed_advice import without_single_repair
+from etcdpilot.model.next_step import for_people
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.certificates import name_text
@@ -95,7 +95,7 @@ def state_of(row: CertificateRow) -> str:
 
 def finding_lines(finding: Finding) -> Iterator[str]:
     yield click.style(clean(str(finding)), fg="red" if finding.severity.rank < 2 else "yellow")
-    for part in (finding.why, without_single_repair(finding)):
+    for part in (finding.why, for_people(finding)):
         yield from (f"    {clean(line)}" for line in shown(part).splitlines())
 
 

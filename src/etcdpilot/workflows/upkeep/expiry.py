@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge, Outdated
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.printed_advice import without_single_repair
+from etcdpilot.model.next_step import for_people
 from etcdpilot.model.reports.certificate_rows import (
     ISSUED,
     CertificateReport,
@@ -162,7 +162,7 @@ def summary(report: CertificateReport, renewed: list[str], ending: list[Finding]
 
 def trouble_of(finding: Finding) -> Trouble:
     """Make an error of a renewal that has not happened on a host, however much time is left."""
-    finding = finding.reworded(without_single_repair(finding))
+    finding = finding.reworded(for_people(finding))
     is_missed = finding.rule == CERTIFICATE_EXPIRY and finding.where != ISSUED
     if is_missed and not finding.severity.is_bad:
         finding = replace(finding, severity=Severity.ERROR)

@@ -1,9 +1,12 @@
 """A diagnosis has one next action, and manual steps only where `repair` cannot act."""
 
+from unittest.mock import Mock
+
 from etcdpilot.console.findings.status import next_step_text, notes_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.facts import EXPIRED_CA, Fix
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     REPAIR,
@@ -13,7 +16,7 @@ from etcdpilot.model.next_step import (
     Topic,
     ending_with_repair,
 )
-from etcdpilot.model.printed_advice import left_to_do
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.step_wording import add_step
 
@@ -21,6 +24,21 @@ START = ServiceEdit(EditTarget("a", "10.0.0.1", "etcd.service"), "etcd.service")
 RECIPE = Remedy("Keep its data.", "Stop it:", Command.shell("systemctl stop etcd"), START)
 DOWN = Finding.error("CLU-004", "a", "The member is down.", "", RECIPE)
 IN_PLACE = Repair(DOWN, Remedy("Correct it:", REPAIR, edits=[START]))
+
+
+def left_to_do(finding, step, manager):
+    return Diagnosis(Mock(manager=manager), Mock(), (finding,), next_step=step).tasks_in(finding)
+
+
+def test_an_error_that_a_single_repair_cures_advises_repair_after_its_notes():
+    fix = Fix("First get a new CA.", EXPIRED_CA.fix("Replace it"))
+    expired = Finding.error("TLS-001", "ca", "", "", fix)
+    assert left_to_do(expired, None, Manager()) == (
+        "First get a new CA.\n"
+        "Create a new CA, which issues all certificates again: etcdpilot repair"
+    )
+    assert left_to_do(expired, ManualTask(expired, fix.advice), Manager()) == fix.advice
+    assert left_to_do(Finding.warning("TLS-001", "ca", "", "", fix), None, Manager()) == fix.advice
 
 
 def test_a_finding_that_repair_cures_keeps_only_its_caution():
