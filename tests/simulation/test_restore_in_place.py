@@ -1,6 +1,8 @@
 """`restore --host` and `undo --host`, for members of somebody else's units."""
 
+import gzip
 import re
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -8,6 +10,8 @@ import pytest
 from etcdpilot.workflows.repair import restore_in_place
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import ALL_HOSTS, HOSTS
+from lab.generators.simulate.world import api, raft
+from lab.generators.simulate.world.store import User
 
 KEY = b"/after-the-backup"
 OF_REPAIR = ("repair", "REF-043", "rebuilt", "--accept-data-loss", "--rebuild")
@@ -79,12 +83,60 @@ def test_a_host_that_is_off_must_be_declared_lost_with_the_same_command(user):
     assert has_key(user) and len(user.world.leader.store.voters) == 2
 
 
-@pytest.mark.parametrize("again", ["restore", "restore before.db"])
-def test_an_interrupted_restore_is_finished_once(user, again):
+def kill_when_all_are_blocked(user):
     def are_all_blocked():
         return all(user.world.machines[host].blocked for host in HOSTS[:3])
 
     typed(user, "restore before.db --yes", KILLED, killed_at=are_all_blocked)
+
+
+@pytest.mark.parametrize(
+    "content", [None, gzip.compress(bytes(9999))[:20]], ids=["gone", "unreadable"]
+)
+def test_a_file_that_cannot_be_opened_is_not_taken_for_the_staged_one(user, content):
+    kill_when_all_are_blocked(user)
+    Path("before.db").unlink()
+    if content:
+        Path("before.db").write_bytes(content)
+
+    refusal = typed(user, "restore before.db --yes", 3)
+
+    assert "without a backup" in " ".join(refusal.split()) and not user.world.processes
+    assert "restored and verified" in typed(user, "restore --yes") and not has_key(user)
+
+
+@pytest.mark.parametrize("later", ["restore --yes", "repair --yes"])
+def test_the_files_of_a_restore_that_was_killed_while_staging_are_removed(user, later):
+    def staged():
+        return [host for host in HOSTS[:3] if user.world.machines[host].staged]
+
+    typed(user, "restore before.db --yes", KILLED, killed_at=staged)
+    assert "Could not remove" in typed(user, later) and staged()  # the lock is still held
+    user.world.pass_time(60)
+
+    assert "Removed the files" in typed(user, later)
+    assert not staged() and has_key(user)
+
+
+@mock.patch.object(api, "FOR_EVERYBODY", ("authenticate",))  # some releases deny even a status
+def test_a_restore_without_a_valid_login_fails_and_then_only_its_check_is_left(user):
+    leader, users = user.world.leader, {"root": User("secret", frozenset({"root"}))}
+    raft.replicate(
+        leader, leader.store.next(has_auth=True, users=users, roles={"root": frozenset()})
+    )
+    typed(user, "backup save locked.db --user root:secret")
+
+    for _ in range(2):
+        failure = typed(user, "restore locked.db --yes", 6)
+        assert "not verified" in failure and "--user root" in failure
+
+    assert "restored and verified" in typed(user, "restore locked.db --yes --user root:secret")
+    assert len(user.world.promises.clusters) == 2
+
+
+@pytest.mark.parametrize("again", ["restore", "restore before.db"])
+def test_an_interrupted_restore_is_finished_once(user, again):
+    kill_when_all_are_blocked(user)
     typed(user, f"{again} --yes")
     assert not has_key(user) and len(user.world.promises.clusters) == 2
     assert "Nothing to do" in typed(user, "restore --yes")

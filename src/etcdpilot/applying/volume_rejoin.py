@@ -10,7 +10,6 @@ from contextlib import suppress
 from etcdpilot.applying.context import StepContext
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
-from etcdpilot.hosts.data_directory.member_data import SET_ASIDE, new_stamp
 from etcdpilot.libs.salvage.new_member import empty_wal
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
@@ -63,13 +62,11 @@ class VolumeRejoin:
 
     async def empty(self) -> None:
         """Rename the member's data, and block its starts. Only the first attempt has its own."""
-        data, is_own = self.volume.data, self.step.attempt == 1
-        had_data, aside = (await data.look()).files, data.aside(new_stamp())
         await self.volume.before_emptying()
-        await data.run("blocking", SET_ASIDE, aside)
-        if is_own:
-            note_place(self.context.state, self.step.member, aside, self.place.name)
-            self.context.kept_at = aside if had_data else ""
+        kept = await self.volume.data.set_aside()
+        if kept and self.step.attempt == 1:
+            note_place(self.context.state, self.step.member, kept, self.place.name)
+            self.context.kept_at = kept
         await self.volume.after_emptying()
 
     async def recreate(self) -> None:

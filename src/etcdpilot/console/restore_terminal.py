@@ -87,6 +87,12 @@ class RestoreTerminal(RepairTerminal):
         if report.error is not None:
             raise SystemExit(report.error.exit_code) if self.call.wants_json else report.error
 
+    @property
+    def selected_by(self) -> str:
+        """Name only the members, so that a restore is continued also with other options."""
+        assert self.typed is not None
+        return repr((self.typed.hosts, self.typed.pods, self.typed.endpoints, self.typed.file))
+
     def in_own_words(self, command: Command) -> Command:
         """Let advice to name all hosts repeat this command, and not begin a repair."""
         if command != REPAIR_ON_HOSTS:

@@ -515,6 +515,7 @@ class Remedy:
         return f"Remedy({str(self)!r})"
 
 
+RESTORE_ON_HOSTS = Command("restore FILE --host HOST…", selects=False)
 REPAIR_ON_HOSTS = Command("repair --host HOST…", selects=False)
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from etcdpilot.model.state.written_cluster import WrittenCluster
 class DataOrigin(Struct, frozen=True):
     """Says what a rebuild in place has staged. It stands in the mark, for any machine to read."""
 
-    name: str  # of the backup, or of the member
+    name: str  # of the backup or the member; with `sha256`, a local file has its absolute path
     sha256: str = ""  # of the backup, if the data is exactly that
 
     def as_mark(self, first_word: str) -> str:

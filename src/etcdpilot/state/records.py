@@ -314,6 +314,10 @@ UNPACKED = Note("unpacked.json", Unpacked, Unpacked(), if_damaged=None)
 UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
     "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None
 )
+# The members whose volumes it has emptied, and where their data is, likewise.
+UNSHOWN_FILES = Note[tuple[tuple[str, str], ...]](
+    "unshown-files.json", tuple[tuple[str, str], ...], (), if_damaged=None
+)
 # The ID of the cluster that a repair has restored, until its summary is printed.
 UNSHOWN_RESTORE = Note("unshown-restore.json", str, "", if_damaged=None)
 # For each member and consumer, the first certificate to expire, as `upkeep run` last saw it.

@@ -330,6 +330,12 @@ def test_the_repairs_of_kubeadm_begin_with_adopt_once():
     assert [each.verb for each in advice.commands] == ["adopt", "recover quorum"]
 
 
+def test_kubeadm_is_restored_on_its_hosts_without_adopt():
+    assert [str(each) for each in Kubeadm().restoring.commands] == [
+        "etcdpilot restore FILE --host HOST…"
+    ]
+
+
 def test_an_alias_is_the_same_unit(found_in, tmp_path):
     unit = "/lib/systemd/system/etcd.service"
     alias = tmp_path / "etc/systemd/system/etcd2.service"

@@ -14,16 +14,18 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.applying.volume_rejoin import VolumeRejoin
+from etcdpilot.console.repair.report import report_text
 from etcdpilot.etcd.errors import NotYet
 from etcdpilot.hosts.data_directory.member_data import LOOK, MemberData
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.rejoin_steps import AddEmptyMember
+from etcdpilot.model.steps.rejoin_steps import AddEmptyMember, EmptyVolume
 from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner
 from etcdpilot.workflows.repair.foreign.pods import PodVolume
+from etcdpilot.workflows.repair.report import RepairReport
 
 URLS = ("http://m:2380",)
 READY = {"metadata": {"name": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
@@ -124,6 +126,34 @@ async def test_it_joins_whenever_the_script_empties_the_volume(tmp_path, chart, 
     assert len(release.added) == (1 if moment is None else 2)
     assert release.added[-1].is_learner == (chart >= 11)
     assert (tmp_path / aside / "snap/db").exists()
+
+
+@pytest.mark.parametrize("kills", [1, 2])
+async def test_a_repeated_rejoin_names_the_data_that_a_killed_one_has_moved(tmp_path, kills):
+    release = Release(tmp_path, 12)
+    (release.data / "member/snap/db").write_text("precious")
+    for _ in range(kills):
+        await release.context().volumes["m"].data.set_aside()
+        (release.data / "member/snap/db").touch()  # as a blocked start does
+    assert (tmp_path / await release.rejoin() / "snap/db").read_text() == "precious"
+
+
+@pytest.mark.parametrize("again", ["", "/data/member.aside-1"])
+def test_the_next_summary_has_the_old_files_of_a_killed_rejoin_once(tmp_path, monkeypatch, again):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    killed, finishing, later = RepairReport(), RepairReport(), RepairReport()
+    killed.continue_earlier("these pods")
+    killed.note_step(EmptyVolume("m", ()), "/data/member.aside-1")
+
+    finishing.continue_earlier("these pods")
+    if again:
+        finishing.note_step(EmptyVolume("m", ()), again)
+    assert finishing.kept == [("m", "/data/member.aside-1")]
+    assert "Old files: m: /data/member.aside-1" in report_text(finishing)
+
+    finishing.note_shown()
+    later.continue_earlier("these pods")
+    assert not later.kept
 
 
 async def test_another_member_is_asked_if_one_goes_on_saying_unhealthy_cluster(tmp_path):

@@ -91,7 +91,7 @@ def result_lines(report: RepairReport, restored: RestoreOutcome | None) -> list[
 
 def record_lines(report: RepairReport, ending: Ending) -> list[str]:
     """List what was changed beyond the plans, and where the old files and the backup are."""
-    if not (report.changes or ending.restored):
+    if not (report.changes or report.kept or ending.restored):
         return []
     changes = [change for change in report.changes if change not in report.steps]
     if report.steps and (report.error is not None or ending.shows_details):

@@ -111,12 +111,13 @@ def name_own_etcd(missing: SpecError, command_path: str) -> None:
     A new cluster would not help."""
     found, command = find_own_etcds(), command_path.rpartition(" -m ")[2].partition(" ")[2]
     again = replace(Command.recorded(command), again=True)
+    by_adoption = Remedy(Command("adopt HOST… > cluster.yaml"), again)
+    restore = replace(again.plus("--host HOST…"), selects=False)
     if not found:
         if command in REPAIRS:
             missing.advice = Remedy(
                 "If etcdpilot manages the cluster, name its file with -f. For any other cluster, also a broken one:",
-                Command("adopt HOST… > cluster.yaml"),
-                again,
+                restore if command == "restore" else by_adoption,
                 "For a single stopped member, also one in a container:",
                 Command("repair --data-dir DIR --backup FILE", selects=False),
             )
@@ -138,5 +139,7 @@ def name_own_etcd(missing: SpecError, command_path: str) -> None:
     if manager.can_be_adopted and command in REPAIRS:
         is_alone = "," not in found[0].options.get("initial-cluster", "")
         by_hand = Remedy("Or by hand.", instead_of(command, manager, has_file=False))
-        steps = Remedy(manager.through_adoption(again), by_hand if is_alone else "")
+        on_hosts = Remedy("On a machine that reaches the hosts with SSH:", restore)
+        by_us = on_hosts if command == "restore" else manager.through_adoption(again)
+        steps = Remedy(by_us, by_hand if is_alone else "")
     missing.advice = Remedy(with_hosts(steps, found), "For another cluster, name its file with -f.")

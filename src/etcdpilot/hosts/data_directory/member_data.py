@@ -40,7 +40,7 @@ STAGING = "member.repair"  # likewise
 PLACES = r"""
 set -eu
 umask 077
-data=$1 wal=$2 user=$3 volume=$4 engine=$5 snap=$1/member/snap new=${4:-$1}/member.repair
+data=$1 wal=$2 user=$3 volume=$4 engine=$5 snap=$1/member/snap new=${4:-$1}/member.repair old=''
 blocker=$wal/ffffffffffffffff-0000000000000000.wal
 shift 5
 tell_chart() { [ -z "$volume" ] || { echo "$1" >"$data/member_id" && rm -f -- "$volume/member_removal.log"; }; }
@@ -57,6 +57,7 @@ make_data() { # it may be a link whose target is gone, or the directory in which
     [ -z "$user" ] || { give "$real" && chmod 700 -- "$real"; }
     [ -n "$engine" ] || restorecon -- "$real" >/dev/null 2>&1 || :
 }
+say_old() { for each in "$old"/*/*; do [ ! -f "$each" ] || { printf %s "$old"; return; }; done; }
 size_of() { stat -c %s -- "$1"; }
 read_input() { head -c "$1"; } # in a pod, the input has no end
 is_done() { [ -e moved ] && [ ! -e "$blocker" ] && [ ! -e blocked ]; }
@@ -125,7 +126,6 @@ enter
 [ "$(cat mark 2>/dev/null || cat stamp)" = "$1" ] || { echo "the new data next to $data is missing" >&2; exit 1; }
 put() { [ -n "$volume" ] && ln -fT -- "$@" || mv -fT -- "$@"; } # a link outlasts the script's deletion
 old=${volume:-$data}/member.$(cat stamp)
-say_old() { for each in "$old"/*/*; do [ ! -f "$each" ] || { printf %s "$old"; return; }; done; }
 ! is_done || { say_old; exit 0; }
 if [ ! -e moved ]; then
     if [ ! -e "$old" ]; then
@@ -193,6 +193,14 @@ tell_chart 0
 [ ! -e "$data/member" ] || mv -T -- "$data/member" "$1"
 mv -T -- member "$data/member"
 """
+# Prints the newest place of old data, if it has files. A repeated SET_ASIDE moves only the blocker.
+LAST_KEPT = r"""
+for each in "${volume:-$data}"/member.aside-*; do
+    set -- "$each"/wal/*.wal
+    [ "$*" = "$each/wal/${blocker##*/}" ] || old=$each
+done
+[ -z "$old" ] || say_old
+"""
 # $1 the new member ID.
 BEGIN_ANEW = r"""
 [ -d "$blocker" ] || { rm -rf -- "$new"; exit 0; }
@@ -233,6 +241,17 @@ class MemberData(Struct, frozen=True):
 
     def aside(self, stamp: str) -> str:
         return f"{self.bitnami_volume or self.place.data}/member.{stamp}"
+
+    async def set_aside(self) -> str:
+        """Rename the data on a volume, and block its starts. Return where it is, if it had files.
+
+        After an interruption, that is the place to which the earlier run has moved it.
+        """
+        before, aside = await self.look(), self.aside(new_stamp())
+        await self.run("blocking", SET_ASIDE, aside)
+        if before.has_blocker:
+            return os.fsdecode(await self.run("reading", LAST_KEPT))
+        return aside if before.files else ""
 
     async def begin_anew(self, member_id: int, wal: bytes) -> bool:
         """End the block of SET_ASIDE or VACATE. Return False if it is gone already."""

@@ -18,7 +18,16 @@ from typing import ClassVar, Concatenate
 
 from msgspec import Struct
 
-from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
+from etcdpilot.model.advice import (
+    RESTORE_ON_HOSTS,
+    Act,
+    Advice,
+    Command,
+    Placeholder,
+    Remedy,
+    Word,
+    instruct,
+)
 
 MANIFESTS = "/etc/kubernetes/manifests"
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
@@ -422,7 +431,9 @@ class Kubeadm(Manager):
 
     @property
     def restoring(self) -> Remedy:
-        return self.through_adoption(Command("restore FILE"))
+        return Remedy(
+            "On a machine that reaches the nodes with SSH, name all of them:", RESTORE_ON_HOSTS
+        )
 
     @property
     def recovery(self) -> Remedy:
@@ -466,6 +477,10 @@ class AdoptedKubeadm(Kubeadm):
     @property
     def renewal(self) -> Remedy:
         return Remedy("Let kubeadm renew them:", Command("pki rescue"))
+
+    @property
+    def restoring(self) -> Remedy:
+        return Remedy(Command("restore FILE"))
 
     def through_adoption(self, repair: Command) -> Remedy:
         return Remedy(repair)

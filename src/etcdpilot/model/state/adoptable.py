@@ -15,9 +15,11 @@ ANY_HOSTS = Placeholder("HOST…")
 
 
 def with_hosts(advice: Advice, installed: Sequence[InstalledMember]) -> Advice:
-    """Put the hosts into each `adopt HOST…`."""
+    """Put the hosts into each `adopt HOST…`, and into a restore on them."""
 
     def filled(command: Command) -> Command:
+        if command.verb == "restore" and command.words[-1] == ANY_HOSTS:
+            return replace(command, words=(*command.words[:-1], ",".join(hosts_of(installed, ()))))
         if command.verb != "adopt" or command.arguments[:1] != (ANY_HOSTS,):
             return command
         words = hosts_of(installed, ())

@@ -199,6 +199,10 @@ class RepairLoop:
             raise use_restore(run.backup)
         if run.backup and not has_rebuilt(run):
             run.user.tell("--backup was not used: the members have their data.")
+        if diagnosis.evidence.installed and not diagnosis.evidence.managed:
+            from etcdpilot.workflows.repair.rebuild.files import remove_abandoned_files
+
+            asyncio.run(remove_abandoned_files(diagnosis, run))
         show_doubts(diagnosis, run)
         run.report.uncompared = why_uncompared(diagnosis)
         has_compared = any(made.move.cure in COMPARING for made in run.report.moves)

@@ -67,11 +67,13 @@ class RepairReport:
     # Of the cluster that this run, or a killed one before it, has restored. For a restore in place,
     # its `DataOrigin` follows.
     restored_id: str = ""
+    awaits_proof: bool = False  # that restore does, so its note outlasts the summary
 
     def continue_earlier(self, selection: str) -> None:
         """Take over the copies and the restore of a repair that was killed before its summary."""
         self.unshown = UnshownCopies(selection)
         self.given_up += self.unshown.read()
+        self.kept += self.unshown.old_files()
         self.restored_id = self.unshown.restored_id()
 
     def note_restore(self, cluster_id: str) -> None:
@@ -88,7 +90,8 @@ class RepairReport:
 
     def note_shown(self) -> None:
         """Forget the given-up copies and the restore on disk: the summary has printed them."""
-        if self.unshown is not None and (self.given_up or self.restored_id):
+        has_notes = self.given_up or self.kept or self.restored_id
+        if self.unshown is not None and has_notes and not self.awaits_proof:
             self.unshown.forget()
 
     @property
@@ -112,7 +115,9 @@ class RepairReport:
         """Record a finished step among the changes, and where it has kept old files."""
         self.changes.append(step.title)
         self.steps.append(step.title)
-        self.kept += self.files_kept_by(step, kept_at)
+        self.kept += [each for each in self.files_kept_by(step, kept_at) if each not in self.kept]
+        if isinstance(step, EmptyVolume) and kept_at and self.unshown is not None:
+            self.unshown.note_old_files(step.member, kept_at)
         if isinstance(step, KeepCopy) and kept_at:
             self.afterwards.append(comparison_task(step.member, kept_at))
         if isinstance(step, RenewInPlace):

@@ -30,11 +30,13 @@ from etcdpilot.workflows.repair.foreign.other_hosts import hosts_read
 from etcdpilot.workflows.repair.foreign.services import ServiceMembers
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.next_step import blocking_disk_fault
+from etcdpilot.workflows.repair.rebuild.files import remove_abandoned_files
 from etcdpilot.workflows.repair.rebuild.in_place import is_origin
 
 MOST_ROUNDS = 4  # to find further hosts, to finish another rebuild, to restore, and one to spare
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 START_SECONDS = 120.0  # for members with a new database
+LOGIN_SECONDS = 10.0  # until the first election, a member may refuse a valid login
 LONGEST_PAUSE = 3.0
 BEGIN_AGAIN = Remedy("To restore a backup, name it:", Command("restore FILE", again=True))
 
@@ -57,8 +59,10 @@ def restore_in_place(run: RepairRun) -> None:
                 remedy=Remedy(BEGIN_AGAIN, "To keep that data, start the other members:", REPAIR),
                 code="REF-011",
             )
-        prove(run)
+        unproven = prove(run)
         if repair is None or run.dry_run or not run.restores:
+            if unproven:
+                raise not_verified(unproven, run)
             return
     raise ClusterFailed("The cluster keeps changing.", remedy=Remedy(Command("doctor")))
 
@@ -68,9 +72,12 @@ async def take_next_step(cluster: Cluster, run: RepairRun) -> Repair | None:
     if is_ours(cluster.config):
         raise needs_cluster_file(cluster, run)
     platform = await foreign_platform(cluster, await diagnosis_of(cluster), run.attempts, run)
+    if not platform.picture.is_rebuilding and await resume_proof(platform, run):
+        return None
     if run.backup is None and not platform.picture.is_rebuilding:
-        lacks_login = any(each.rule == NO_LOGIN for each in platform.faults)
-        if platform.picture.has_quorum or lacks_login or run.dry_run:  # that reads no volume
+        # A dry run reads no volume.
+        if platform.picture.has_quorum or lacks_login(platform.diagnosis) or run.dry_run:
+            await remove_abandoned_files(platform.diagnosis, run)
             return None
         raise Refused(
             "There is no restore to continue, but the cluster has no quorum.",
@@ -78,8 +85,6 @@ async def take_next_step(cluster: Cluster, run: RepairRun) -> Repair | None:
             remedy=Remedy(BEGIN_AGAIN, "To go on with the present data:", REPAIR),
             code="REF-011",
         )
-    if not platform.picture.is_rebuilding and await resume_proof(platform, run):
-        return None
     repair, deadline = step_of_restore(platform, run), time.monotonic() + LOCK_SECONDS
     while True:
         try:
@@ -96,18 +101,26 @@ async def take_next_step(cluster: Cluster, run: RepairRun) -> Repair | None:
 async def resume_proof(platform: ForeignMembers, run: RepairRun) -> bool:
     """Tell whether this command was interrupted after the start, and if so, prepare its proof.
 
-    A second restore would lose the writes that the members have acknowledged since.
+    A second restore would lose the writes that the members have acknowledged since. Without a
+    login, nothing shows that they have got other data meanwhile.
     """
     report, statuses = run.report, statuses_of(platform.diagnosis.evidence)
     origin, cluster_id = DataOrigin.in_mark(report.restored_id), report.restored_id.split(" ")[0]
-    serves_it = {as_hex(each.cluster_id) for each in statuses.values()} == {cluster_id}
-    if not (origin and run.backup and serves_it and await is_origin(origin, run.backup, run)):
+    served = {as_hex(each.cluster_id) for each in statuses.values()}
+    may_serve_it = served == {cluster_id} if served else lacks_login(platform.diagnosis)
+    if not (origin and may_serve_it):
+        return False
+    if run.backup and not await is_origin(origin, run.backup, run):
         return False
     run.user.tell(f"The interrupted {run.verb} has replaced the data. Only its check is left.")
     report.changes.append("finish the interrupted restore")
     everyone = platform.picture.names(lambda _: True)
     report.unverified = dict.fromkeys(everyone, WrittenCluster(cluster_id, 1))
     return True
+
+
+def lacks_login(diagnosis: Diagnosis) -> bool:
+    return any(each.rule == NO_LOGIN for each in diagnosis.findings)
 
 
 async def diagnosis_of(cluster: Cluster) -> Diagnosis:
@@ -190,13 +203,13 @@ def needs_cluster_file(cluster: Cluster, run: RepairRun) -> SpecError:
     )
 
 
-def prove(run: RepairRun) -> None:
+def prove(run: RepairRun) -> tuple[str, ...]:
     """Wait until the members with new data serve it, and raise ClusterFailed if they do not.
 
     The cluster is found anew each time: restarted pods and containers have other addresses. If it
-    asks for a login that we lack, the members stay unverified.
+    asks for a login that we lack, return the members that could not be checked.
     """
-    report, deadline, pause = run.report, time.monotonic() + START_SECONDS, 0.1
+    report, began, pause = run.report, time.monotonic(), 0.1
     members = set(report.unverified)
     while members:
         with run.user.select(None) as cluster:
@@ -204,9 +217,10 @@ def prove(run: RepairRun) -> None:
         report.verify(diagnosis.evidence, is_last=False)
         statuses = statuses_of(diagnosis.evidence)
         waiting = tuple(sorted(x for x in members if x not in statuses or not statuses[x].leader))
-        if not waiting or any(each.rule == NO_LOGIN for each in diagnosis.findings):
-            return
-        if time.monotonic() > deadline:
+        seconds = time.monotonic() - began
+        if not waiting or (lacks_login(diagnosis) and seconds > LOGIN_SECONDS):
+            return waiting
+        if seconds > START_SECONDS:
             raise ClusterFailed(
                 f"The data is replaced, but {listed(waiting)} did not come up with it.",
                 remedy=Remedy("Find the cause, and fix it:", REPAIR),
@@ -214,3 +228,14 @@ def prove(run: RepairRun) -> None:
         run.user.tell(f"waiting for {listed(waiting)}", "… ")
         pause = min(2 * pause, LONGEST_PAUSE)
         asyncio.run(asyncio.sleep(pause))
+    return ()
+
+
+def not_verified(members: tuple[str, ...], run: RepairRun) -> ClusterFailed:
+    """Return the error of a restore whose members refuse the login. It stays unfinished."""
+    run.report.awaits_proof = True
+    return ClusterFailed(
+        f"The data is replaced, but not verified on {listed(members)}.",
+        why="The restored cluster needs a login, and has the users and passwords of the backup.",
+        remedy=Remedy("To finish only the check:", run.again.option("--user", "root")),
+    )

@@ -13,7 +13,8 @@ from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.state.directory import StateFolder, state_home
-from etcdpilot.state.records import UNSHOWN_COPIES, UNSHOWN_RESTORE
+from etcdpilot.state.record_types import Note
+from etcdpilot.state.records import UNSHOWN_COPIES, UNSHOWN_FILES, UNSHOWN_RESTORE
 
 
 class UnshownCopies:
@@ -28,32 +29,39 @@ class UnshownCopies:
         self.folder = state_home() / "unshown-repairs" / digest
 
     def read(self) -> tuple[GivenUpCopy, ...]:
-        """Return the copies that an earlier repair has noted, or none if that is unreadable."""
-        with suppress(OSError, EtcdpilotError):
-            return StateFolder(self.folder).read(UNSHOWN_COPIES)
-        return ()
+        """Return the copies that an earlier repair has noted."""
+        return self._read(UNSHOWN_COPIES)
 
     def note(self, copies: Sequence[GivenUpCopy]) -> None:
-        """Write the note of these copies, and ignore a failure.
-
-        A full or read-only home must not stop the repair.
-        """
-        with suppress(OSError, EtcdpilotError):
-            make_directory(self.folder)
-            StateFolder(self.folder).note(UNSHOWN_COPIES, tuple(copies))
+        self._write(UNSHOWN_COPIES, tuple(copies))
 
     def restored_id(self) -> str:
         """Return the ID of the cluster that an earlier repair has restored, or "" for none."""
-        with suppress(OSError, EtcdpilotError):
-            return StateFolder(self.folder).read(UNSHOWN_RESTORE)
-        return ""
+        return self._read(UNSHOWN_RESTORE)
 
     def note_restore(self, cluster_id: str) -> None:
-        """Note a restore whose losses and tasks were not shown yet, and ignore a failure."""
-        with suppress(OSError, EtcdpilotError):
-            make_directory(self.folder)
-            StateFolder(self.folder).note(UNSHOWN_RESTORE, cluster_id)
+        """Note a restore whose losses and tasks were not shown yet."""
+        self._write(UNSHOWN_RESTORE, cluster_id)
+
+    def old_files(self) -> tuple[tuple[str, str], ...]:
+        """Return each member and path at which an earlier rejoin has left the data of a volume."""
+        return self._read(UNSHOWN_FILES)
+
+    def note_old_files(self, member: str, path: str) -> None:
+        self._write(UNSHOWN_FILES, tuple(dict.fromkeys((*self.old_files(), (member, path)))))
 
     def forget(self) -> None:
         """Delete the notes, once the summary has been shown."""
         shutil.rmtree(self.folder, ignore_errors=True)
+
+    def _read[T](self, note: Note[T]) -> T:
+        """Take a note that is unreadable for empty."""
+        with suppress(OSError, EtcdpilotError):
+            return StateFolder(self.folder).read(note)
+        return note.missing
+
+    def _write[T](self, note: Note[T], value: T) -> None:
+        """Ignore a failure: a full or read-only home must not stop the repair."""
+        with suppress(OSError, EtcdpilotError):
+            make_directory(self.folder)
+            StateFolder(self.folder).note(note, value)

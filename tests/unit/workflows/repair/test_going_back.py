@@ -46,16 +46,18 @@ def test_which_source_an_interrupted_rebuild_stands_for(begun, named, is_same):
         "the same file": ("etcd.db", b"monday", True),
         "a copy of it": ("copy.db", b"monday", True),
         "it was overwritten": ("etcd.db", b"friday", False),
-        "it is gone": ("etcd.db", None, True),
     },
 )
 async def test_a_staged_file_is_known_by_its_content(name, content, is_same, tmp_path):
     staged = DataOrigin(str(tmp_path / "etcd.db"), hashlib.sha256(b"monday").hexdigest())
     run, file = unattended(), tmp_path / name
     run.user.open_backup = lambda _: nullcontext(BackupInput(file, name))
-    if content:
-        file.write_bytes(content)
+    file.write_bytes(content)
     assert await is_origin(DataOrigin.in_mark(staged.as_mark("aside-1")), str(file), run) is is_same
+
+
+async def test_a_stored_backup_is_known_by_its_name_without_a_download():
+    assert await is_origin(DataOrigin("latest", "ad57"), "latest", unattended())
 
 
 def stopped(name, cluster_id, index):

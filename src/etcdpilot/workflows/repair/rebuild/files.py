@@ -9,27 +9,33 @@ from etcdpilot.applying.data_steps import stage_all
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_directory.member_data import (
+    STAGING,
     MemberData,
     new_stamp,
 )
 from etcdpilot.hosts.scripts.file_stamps import are_same
 from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Command
-from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.staged_data import DataOrigin, NewMemberData, SwapState
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.restore_record import RestoreSource, identity_of
 from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.planning.commands.rebuild import States, unfinished_stamp
+from etcdpilot.workflows.change.failed_starts import locate_member
+from etcdpilot.workflows.change.machine_locks import machines_locked, volumes_locked
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild.kept_files import FilesToPutBack
 
 Members = Mapping[str, MemberData]
-States = Mapping[str, SwapState]
 
 
 @dataclass(frozen=True)
@@ -86,6 +92,33 @@ async def clear(members: Members, states: States) -> None:
 
 async def clear_begun(members: Members, states: States) -> None:
     await gather_all(*(members[name].clear() for name in states if states[name].has_begun))
+
+
+async def remove_abandoned_files(diagnosis: Diagnosis, run: RepairRun) -> None:
+    """Remove the files of a rebuild that was killed while it staged them. A failure only warns.
+
+    All members must work. Otherwise one may be blocked, and then the others need their files. The
+    volumes of pods are left alone, because each look at one takes a helper pod.
+    """
+    evidence = diagnosis.evidence
+    if run.dry_run or evidence.pods or not all(member.works for member in diagnosis.members):
+        return
+    members, left = {}, {}
+    for each in evidence.installed:
+        members[each.name] = MemberData(each.machine.run, locate_member(each), each.safe_place)
+        if STAGING in each.machine.names(each.safe_place or each.data):
+            left[each.name] = members[each.name]
+    if not left:
+        return
+    what = f"the files that an interrupted restore has staged on {listed(tuple(left))}"
+    try:
+        with volumes_locked(members):
+            async with machines_locked(each.machine for each in evidence.installed):
+                if not unfinished_stamp(states := await look(left)):
+                    await clear(left, states)
+                    run.user.tell(f"Removed {what}.")
+    except EtcdpilotError as error:
+        run.user.tell(f"Could not remove {what}. {error.what}")
 
 
 @dataclass(frozen=True)

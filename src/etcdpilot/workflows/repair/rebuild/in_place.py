@@ -7,7 +7,8 @@ from pathlib import Path
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.files.user_files import digest_of
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
+from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.kept_copies import is_kept_name
@@ -154,13 +155,22 @@ async def refuse_other_choice(run: RepairRun, state: LockedState, staged: States
 async def is_origin(begun: DataOrigin, backup: str, run: RepairRun) -> bool:
     """Tell whether the staged data is that of this backup. A file is known by its content.
 
-    It may have been overwritten since, or have another path here. If it is gone, its name decides.
+    It may have been overwritten since, or have another path here. So its name proves nothing, and
+    if it cannot be opened, this raises Refused.
     """
-    if begun.sha256 and not is_kept_name(backup) and await asyncio.to_thread(Path(backup).exists):
-        with suppress(EtcdpilotError):
-            async with run.user.open_backup(backup) as file:
-                return await asyncio.to_thread(digest_of, file.path) == begun.sha256
-    return is_same_source(begun.name, backup)
+    is_file = posixpath.isabs(begun.name) or await asyncio.to_thread(Path(backup).exists)
+    if not (begun.sha256 and is_file) or is_kept_name(backup):
+        return is_same_source(begun.name, backup)
+    try:
+        async with run.user.open_backup(backup) as file:
+            return await asyncio.to_thread(digest_of, file.path) == begun.sha256
+    except (EtcdpilotError, OSError) as error:
+        raise Refused(
+            f"It is not known whether the interrupted restore has the data of {backup}.",
+            why=error.summary if isinstance(error, EtcdpilotError) else f"{error}.",
+            remedy=f"To finish it with the data from {begun.name}, run this again without a backup.",
+            code=RESTORE_SNAPSHOT_GONE,
+        ) from None
 
 
 def is_same_source(one: str, other: str) -> bool:

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, suppress
 from copy import replace
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from pathlib import Path
 
 from etcdpilot.applying.data_steps import block_in_turn, swap_all
 from etcdpilot.hosts.concurrency import gather_all
@@ -105,6 +106,14 @@ class RebuildSteps:
         cluster_id, _ = identity_of(new.peer_urls, self.token)
         return self.preparation.source_name, new.kept.cluster.cluster_id if new.kept else cluster_id
 
+    def origin(self) -> DataOrigin:
+        """Describe the chosen source for the mark of the staged files."""
+        name = self.preparation.source_name
+        if not self.preparation.source.decision.takes_file:
+            return DataOrigin(name)
+        path = Path(name).absolute()
+        return DataOrigin(str(path) if path.exists() else name, self.chosen.new.digest)
+
     async def stop_empty(self, names: tuple[str, ...]) -> bool:
         """Stop these members without data. Return False if the rebuild is no longer needed."""
         if not await self.site.is_needed(self.chosen.survivors):
@@ -119,9 +128,8 @@ class RebuildSteps:
         preparation, choice = self.preparation, self.chosen
         preparation.left_out.begin()  # the timeout of a host that is off passes meanwhile
         states = self.at_stop or self.before
-        digest = choice.new.digest if preparation.source.decision.takes_file else ""
-        origin = DataOrigin(preparation.source_name, digest)
-        self.stamp = await files.stage(choice.new, self.token, origin, preparation.disks, states)
+        origin, disks = self.origin(), preparation.disks
+        self.stamp = await files.stage(choice.new, self.token, origin, disks, states)
         has_asked = preparation.files.has_stopped or bool(self.stopped_first)
         return has_asked or await self.site.is_needed(choice.survivors)
 
